@@ -47,7 +47,7 @@ from p2pledger import core
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block, Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
-from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
+from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.work import COSTS
 from p2pledger.primitives.keys import Keypair
@@ -59,10 +59,18 @@ from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Order, Power
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    Allocate,
+    RegisterAccount,
+    RegisterParty,
+    RoleNumber,
+    Tier,
+    TrustIssuer,
+)
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBook, SetBookPhase, Side, book_id
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
+from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id, asset_text, register_code
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
 from p2pledger.primitives.text.rates import read_rate
@@ -97,6 +105,8 @@ class Market:
         ).check()
         self.spec, self.state, self.last = Chainspec.of(genesis), genesis_state(genesis), genesis.block
         self.now_ms, self.random, self._salts = genesis.time_ms + 9 * HOUR_MS, Random(1), count(1)
+        self.customers: list[tuple[bytes, bytes, bytes]] = []
+        """A party, its broker, and the share that it holds there."""
         self.spent: Counter[str] = Counter()
         self.histories: list[History] | None = None
         shares = [Define(each, AssetKind.SECURITY, 0, CSDC, asset_text(each)) for each in (*SHARES, UNTRADED)]
@@ -179,6 +189,17 @@ def omnibus_trade(market: Market) -> list[bytes]:
     return [market.sign([out_of, *legs, into], seller, buyer)]
 
 
+def trade_of_many_customers(market: Market) -> list[bytes]:
+    """Return a trade that changes one customer's share and creates another's, as in the workload ``market``."""
+    customer, seller, share = market.random.choice(market.customers)
+    other, buyer, _ = market.random.choice(market.customers)
+    if buyer == seller:
+        return trade_of_many_customers(market)
+    legs = Transfer(seller, buyer, share, 100), Transfer(buyer, seller, CASH, 100_000)
+    out_of, into = Allocate(seller, customer, b"", share, 100), Allocate(buyer, b"", other, share, 100)
+    return [market.sign([out_of, *legs, into], seller, buyer)]
+
+
 def cross_register_sale(market: Market) -> list[bytes]:
     seller, buyer, share, quantity = market.draw()
     crossing = Cross(seller, share, register_code("CCDC"), quantity, market.salt())
@@ -228,6 +249,24 @@ def omnibus(market: Market) -> None:
     for broker in BROKERS:
         market.do([RegisterAccount(broker, broker, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], broker, CSDC)
         market.do([Allocate(broker, b"", COURT, each, 10**8) for each in SHARES], broker)
+
+
+def many_customers(market: Market) -> None:
+    policy = Policy.of(KEYS[CSDC].public_key)
+    for broker in BROKERS:
+        openings = [Open(CSDC, market.salt(), policy) for _ in range(64)]
+        parties = [account_opened(CSDC, each.salt, policy.values()) for each in openings]
+        customers = [(each, broker, market.random.choice(SHARES)) for each in parties]
+        market.do(openings, CSDC)
+        market.do(
+            [RegisterParty(CSDC, each, each.hex()[:12], "", "CN", (RoleNumber.INVESTOR,)) for each in parties], CSDC
+        )
+        market.do([Allocate(broker, b"", party, share, 10**5) for party, _, share in customers], broker)
+        market.customers += customers
+
+
+def frozen_brokers(market: Market) -> None:
+    market.do([Order(REGULATOR, COURT, market.salt(), Power.FREEZE, b"", each) for each in BROKERS], REGULATOR, COURT)
 
 
 def links(market: Market) -> None:
@@ -307,12 +346,14 @@ KINDS = {
     "order-beside-debt": Kind(order, [books, debts]),
     "cross-register": Kind(cross_register_sale, [links], 0.25),
     "omnibus-customers": Kind(omnibus_trade, [omnibus], 0.25),
+    "omnibus-many-customers": Kind(trade_of_many_customers, [omnibus, many_customers], 0.25),
     "plain-omnibus": Kind(trade, [omnibus], 0.25),
     "two-sided-omnibus": Kind(instructions, [omnibus], 0.25),
     "order-omnibus": Kind(order, [books, omnibus], 0.25),
     "plain-trust-limit": Kind(trade, [trust_limits], 0.25),
     "refused-funds": Kind(partial(trade, price=10**13), is_refused=True),
     "refused-holder-rules": Kind(trade, [unmet_holder_rules], 0.25, is_refused=True),
+    "refused-frozen": Kind(trade, [frozen_brokers], 0.25, is_refused=True),
     "refused-order-tick": Kind(partial(order, off_tick=1), [books], 0.25, is_refused=True),
     "repo": Kind(repo, [repo_terms], 0.1),
     "netted-cash": Kind(partial(instructions, by_venue=True), [partial(netting, mode=NettingMode.CASH)], 0.25),

@@ -20,6 +20,7 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from tests.core import builders as b
 from tests.core.fuzz import holders, trading
 from tests.core.test_execute import GOLD, A, B, C, simple, world
+from tests.market import test_bulk_daily as daily
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
 from tests.market.trading import dvp, instruct, offer
 
@@ -227,6 +228,25 @@ def test_rules_judged_in_bulk(compiled: ModuleType) -> None:
     count = until_it_succeeds(compiled, work)
     assert count > 100
     fail_each_allocation(compiled, work, count)
+
+
+def test_allocations_crossings_and_named_refusals_in_bulk(compiled: ModuleType) -> None:
+    market = daily.market(SetHolderRules(account("ccdc"), daily.BOND_ACROSS, most_holders=9), daily.trust(10**6, CASH))
+    kinds = daily.customers_trade(1), daily.customers_trade(401), daily.sale_across(1), daily.cross(601)
+    listed = [market.signed(each, *daily.EVERYBODY) for each in kinds * 10]
+    columns, _ = compiled.scan_transactions(listed, market.spec.network_id, LIMITS)
+    results = []
+
+    def work() -> None:
+        branch, codes = market.version.branch(), bytearray(160)
+        assert branch.execute_plain(columns, 0, market.height + 1, 1_000_000, 0, codes, market.now_ms) == 40
+        compiled._fail_allocations_after(-1)
+        results.append((branch.root(), codes, branch.rules_named))
+        assert results[-1] == results[0]
+
+    work()
+    assert len(results[0][2]) >= 20
+    fail_each_allocation(compiled, work, until_it_succeeds(compiled, work))
 
 
 def test_instructions_entered_in_bulk(compiled: ModuleType) -> None:
