@@ -321,7 +321,10 @@ class Deliveries(Submissions):
         It retries a busy node and replaces a lost one. An outcome of height 0 is a refusal by the node. Raises
         NotFinalInTime, which holds the transactions that may still become final.
         """
-        given = [Kept.of(data) for data in transactions]
+        return await self.submit_kept([Kept.of(data) for data in transactions], timeout_s=timeout_s)
+
+    async def submit_kept(self, given: Sequence[Kept], *, timeout_s: float = 60.0) -> list[Outcome]:
+        """Like ``submit_and_wait``, for a signer that knows the identifiers. It does not decode the transactions."""
         found = await self._deliver_within(given, timeout_s)
         return [found[kept.id] for kept in given]
 
@@ -419,7 +422,8 @@ class Deliveries(Submissions):
         while waiting:
             self._require_unrestored(times_restored)
             moves = self._moves
-            part, waiting = waiting[: self.submitted_at_once], waiting[self.submitted_at_once :]
+            count = self._admissions.share(self.submitted_at_once)
+            part, waiting = waiting[:count], waiting[count:]
             data = [transactions[identifier] for identifier in part]
             if is_urgent:
                 submission = await self.submit(data)

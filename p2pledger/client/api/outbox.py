@@ -78,7 +78,7 @@ class Kept:
 
     def completed(self, outcome: Outcome) -> Outcome:
         """Add the created identifiers, which a node does not report, to a successful outcome."""
-        return replace(outcome, objects=self.objects) if outcome.ok else outcome
+        return replace(outcome, objects=self.objects) if self.objects and outcome.ok else outcome
 
 
 @dataclass(slots=True)

@@ -31,6 +31,10 @@ class SendWindow:
         self._line = trio.Lock()
         self._first_in_line = trio.lowlevel.ParkingLot()
 
+    def share(self, limit: int) -> int:
+        """Return how many transactions, up to ``limit``, one message should have."""
+        return int(min(limit, self._size))
+
     def room(self, limit: int) -> int:
         """Return how many transactions, up to ``limit``, may enter now."""
         if trio.current_time() < self._closed_until_s:

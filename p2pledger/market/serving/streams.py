@@ -36,7 +36,7 @@ def streams(
     label = cache(partial(label_of, after))
     found = streams_of(after, executions_of(before, after, header.time_ms, told(outcome, batches)))
     return {
-        stream: [(*entry, *label(entry[_BOOK])) for entry in entries]  # type: ignore[misc, index, arg-type]
+        stream: [(*entry, *label(entry[_BOOK])) for entry in entries]
         for stream, entries in found.items()
         if stream.startswith(ACCOUNT_STREAMS)
     }

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from operator import add
 from typing import Final, NamedTuple
 from zlib import adler32
 
@@ -36,6 +37,7 @@ _SEQUENCE_NUMBER: Final = re.compile(rb"\x0135=([^\x01]{1,8})\x01(?:[^\x01]*\x01
 _MAX_HEADER_BYTES: Final = 512
 _TAG: Final = re.compile(r"-?[1-9][0-9]{0,8}|0")
 _COMMON_TAGS: Final = {str(tag): tag for tag in range(1, 1_500)}
+_PREFIXES: Final = {tag: f"{name}=" for name, tag in _COMMON_TAGS.items()}
 
 
 class Garbled(NamedTuple):
@@ -54,6 +56,8 @@ class Oversized(NamedTuple):
 
 def _checksum(data: bytes) -> int:
     # The low half of Adler-32 is the sum of the bytes modulo 65,521, which 256 bytes cannot reach.
+    if len(data) <= 512:
+        return (adler32(data[:256], 0) + adler32(data[256:], 0)) & 0xFF
     return sum(adler32(data[at : at + 256], 0) for at in range(0, len(data), 256)) & 0xFF
 
 
@@ -146,6 +150,14 @@ def split(raw: bytes, data_fields: Mapping[int, int] = DATA_FIELDS) -> tuple[lis
 
 def _write(fields: Fields, lengths: Mapping[int, int], parts: list[str]) -> None:
     values = fields.values
+    if lengths.keys().isdisjoint(values.keys()):
+        try:  # Most messages have only common tags and no group.
+            text = "\x01".join(map(add, map(_PREFIXES.__getitem__, values), values.values())) + "\x01"
+        except (KeyError, TypeError):
+            text = ""
+        if text.count("\x01") == len(values):
+            parts.append(text)
+            return
     computed = [lengths[tag] for tag in values if tag in lengths]
     for tag, value in values.items():
         if not isinstance(value, str):
@@ -173,6 +185,7 @@ def encode(begin_string: str, message: Message, stamp: str = "", data_fields: Ma
     if a value would inject a field.
     """
     parts = [f"35={message.type}\x01", stamp]
-    _write(message.header, data_fields, parts)
+    if message.header.values:
+        _write(message.header, data_fields, parts)
     _write(message, data_fields, parts)
     return frame(begin_string, "".join(parts).encode("latin-1", "backslashreplace"))

@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.services.fix.tags import Tag
@@ -116,6 +116,7 @@ def parse_date(text: str) -> date | None:
         return None
 
 
+@lru_cache(maxsize=16)
 def parse_timestamp(text: str) -> int | None:
     """Return a UTCTimestamp in milliseconds since 1970, or None if it is malformed."""
     found = _TIMESTAMP.fullmatch(text)
@@ -131,6 +132,7 @@ def _format_second(seconds: int) -> str:
     return f"{moment.year:04}{moment:%m%d-%H:%M:%S}"
 
 
+@lru_cache(maxsize=16)
 def format_timestamp(time_ms: int) -> str:
     """Return milliseconds since 1970 as a UTCTimestamp."""
     return f"{_format_second(time_ms // 1_000)}.{time_ms % 1_000:03}"
@@ -169,20 +171,30 @@ class Fields:
 
     def __init__(self, values: Mapping[int, Value] | Fields | None = None) -> None:
         self.values: dict[int, str | tuple[Fields, ...]] = {}
-        if values is not None:
-            for tag, value in values.items():
+        if isinstance(values, Fields):
+            self.values.update(values.values)
+        elif values:
+            self.update(values)
+
+    def update(self, values: Mapping[int, Value]) -> None:
+        """Set or remove these fields."""
+        own = self.values
+        for tag, value in values.items():
+            if type(value) is str and value:
+                own[+tag] = value
+            else:
                 self[tag] = value
 
     def __setitem__(self, tag: int, value: Value) -> None:
-        if (converted := _wire_value(value)) == "":
+        if (converted := value if type(value) is str else _wire_value(value)) == "":
             self.values.pop(tag, None)
         else:
             self.values[int(tag)] = converted
 
     def __getitem__(self, tag: int) -> str:
-        if tag not in self.values:
+        if (value := self.values.get(tag)) is None:
             raise Reject(Reason.REQUIRED_TAG_MISSING, tag)
-        return self.get(tag)
+        return value if isinstance(value, str) else str(len(value))
 
     def __contains__(self, tag: int) -> bool:
         return tag in self.values
@@ -258,6 +270,13 @@ class Message(Fields):
         super().__init__(body)
         self.type, self.header = type, Fields(header)
 
+    @staticmethod
+    def of(type: str, body: dict[int, Any], header: dict[int, Any]) -> Message:
+        """Return a message that takes over two dictionaries of plain tags and texts, without converting them."""
+        message, fields = object.__new__(Message), object.__new__(Fields)
+        message.type, message.values, message.header, fields.values = type, body, fields, header
+        return message
+
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Message) and (self.type, self.values) == (other.type, other.values)
 
@@ -268,6 +287,11 @@ class Message(Fields):
     def sequence_number(self) -> int:
         """MsgSeqNum of a received message."""
         return self.header.integer(Tag.MsgSeqNum)
+
+    @property
+    def is_routed(self) -> bool:
+        """Whether the header names a third party or a part of a firm."""
+        return not _ROUTING.isdisjoint(self.header.values)
 
     def reply_header(self) -> dict[int, Value]:
         """Return the header fields that route an answer back to the third party that sent this message."""
@@ -282,3 +306,4 @@ _ROUTES: Final = (
     (Tag.SenderLocationID, Tag.TargetLocationID),
 )
 ROUTING_TAGS: Final = tuple(tag for pair in _ROUTES for tag in pair)
+_ROUTING: Final = frozenset(map(int, ROUTING_TAGS))

@@ -85,6 +85,12 @@ class Outbound:
             firsts, lasts = zip(*self._resends, strict=True)
             self._resends = deque([(min(firsts), max(lasts))])
 
+    @property
+    def is_up_to_date(self) -> bool:
+        """Whether ``take`` has nothing to return."""
+        last = self._log.numbers.next_out - 1 if self.last is None else self.last
+        return not (self._front or self._resends) and self._next > last
+
     def take(self) -> bytes:
         """Return the next bytes for the connection; none if it is up to date."""
         if self._front:

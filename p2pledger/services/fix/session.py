@@ -51,6 +51,7 @@ from p2pledger.services.fix.message import (
 )
 from p2pledger.services.fix.outbound import Outbound
 from p2pledger.services.fix.settings import Clock, Settings
+from p2pledger.services.fix.shapes import ShapeReader
 from p2pledger.services.fix.standard import standard_dictionary
 from p2pledger.services.fix.store import Numbers, Store
 from p2pledger.services.fix.tags import Tag
@@ -74,6 +75,7 @@ _DROP_AFTER: Final = 2.4
 """Heartbeat intervals of silence."""
 _FIX50SP2: Final = "9"
 _UNANSWERED: Final = ADMIN_TYPES - {"1"}
+_ONLY_OF_SESSION: Final = ADMIN_TYPES - {"1", "3"}
 _OVER_QUOTA: Final = "Too many messages are not confirmed: answer the TestRequest, log on again and resend"
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -127,6 +129,7 @@ class Session:
         self.settings, self.store, self.application = settings, store, application
         self.name = settings.name
         self.dictionary = settings.dictionary or standard_dictionary(settings.begin_string)
+        self._reader = ShapeReader(self.dictionary)
         self.state = State.DISCONNECTED
         self.is_initiator = False
         self.close_reason = ""
@@ -172,9 +175,9 @@ class Session:
 
         Without a connection it waits until the counterparty asks for it after its next logon.
         """
-        if message.type in ADMIN_TYPES - {"1", "3"}:
+        if message.type in _ONLY_OF_SESSION:
             raise InvalidInput(f"only the session sends FIX messages of type {message.type}")
-        with self.store.transaction():
+        with self.store.joined():
             number = self._out.store(message)
         self.wake()
         return number
@@ -222,7 +225,7 @@ class Session:
         """Handle one result of ``Framer.next``."""
         if self.state in (State.DISCONNECTED, State.CLOSING):
             return
-        with self.store.transaction():
+        with self.store.joined():
             if self.state is State.LOGON_SENT:
                 self._receive_first(frame)
             elif isinstance(frame, Garbled):
@@ -289,6 +292,8 @@ class Session:
 
     def data_to_send(self) -> bytes:
         """Return the next bytes for the connection, about 64 KiB at most. Sync the store before writing them."""
+        if self._out.is_up_to_date and not self._is_near_quota:
+            return b""
         with self.store.transaction():
             if self._is_near_quota and self.state is State.ACTIVE and self._probe <= self._log.numbers.confirmed:
                 self._confirm_delivery()
@@ -430,7 +435,7 @@ class Session:
         self._fail(text)
 
     def _receive(self, raw: bytes) -> None:
-        message, fault = self.dictionary.read(raw)
+        message, fault = self._reader.read(raw)
         try:
             number = message.sequence_number
         except Reject:
@@ -449,7 +454,7 @@ class Session:
             if message.type == "A" and message.flag(Tag.ResetSeqNumFlag) and fault is None and not is_duplicate:
                 return self._receive_logon(message) if self.state is State.ACTIVE else None
             if number == self.next_in:
-                self._process(message, fault)
+                self._process(message, fault, number)
             elif number < self.next_in and not is_duplicate:
                 self._fail(f"MsgSeqNum too low, expecting {self.next_in} but received {number}")
             elif number < self.next_in:
@@ -492,7 +497,7 @@ class Session:
             message.header.timestamp_ms(Tag.OrigSendingTime)
 
     def _count(self, number: int) -> None:
-        self._log.update(next_in=number + 1)
+        self._log.expect(number + 1)
 
     def _skip_to(self, number: int, lowest: int) -> None:
         if number < lowest:
@@ -517,7 +522,7 @@ class Session:
             if number >= self.next_in:
                 self._count(number)
                 if raw:
-                    self._process(*self.dictionary.read(raw))
+                    self._process(*self.dictionary.read(raw), number)
         if self._skip_target > self.next_in:
             self._count(self._skip_target - 1)
         if self._requested_to and self.next_in > self._requested_to:
@@ -537,8 +542,7 @@ class Session:
 
     # Messages in sequence
 
-    def _process(self, message: Message, fault: Reject | None) -> None:
-        number = message.sequence_number
+    def _process(self, message: Message, fault: Reject | None, number: int) -> None:
         self._count(number)
         if self._requested_to:
             self._requests = 1
@@ -547,7 +551,7 @@ class Session:
             if fault is not None:
                 raise fault
             self._check_duplicate(message)
-            if Tag.SecureData in message.header:
+            if Tag.SecureData in message.header.values:
                 raise Reject(Reason.DECRYPTION_PROBLEM, Tag.SecureData)
             match message.type:
                 case "0":

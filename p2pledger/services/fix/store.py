@@ -18,9 +18,10 @@ from __future__ import annotations
 
 import os
 import sqlite3
-from collections.abc import Collection, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
+from time import perf_counter
 from typing import Final, NamedTuple, Self
 
 import trio
@@ -30,7 +31,13 @@ from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 
 FILE: Final = "fix.sqlite"
-_FORMAT: Final = 2
+_FORMAT: Final = 3
+"""Format 3 has the tables of format 2. A gateway that reads only that one would miss the rows in its journal."""
+_LOG_BYTES: Final = 4_300_000
+"""A little more than the write-ahead log holds when SQLite begins it again."""
+_INLINE_S: Final = 0.001
+"""After a faster flush, the next one runs in the event loop. A thread would cost nearly as much as it saves."""
+_JOINED: Final = nullcontext()
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;
 CREATE TABLE IF NOT EXISTS fix_sessions (
@@ -75,6 +82,19 @@ class StoredMessage(NamedTuple):
     frame: bytes
 
 
+class _Transaction:
+    """A context manager without a generator, because each inbound message enters one."""
+
+    def __init__(self, begin: Callable[[], sqlite3.Connection], end: Callable[[BaseException | None], None]) -> None:
+        self._begin, self._end = begin, end
+
+    def __enter__(self) -> sqlite3.Connection:
+        return self._begin()
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._end(error)
+
+
 class Store:
     """The store in ``directory``, which is created and locked against other processes; in memory if that is None.
 
@@ -85,9 +105,14 @@ class Store:
     def __init__(self, directory: Path | None = None) -> None:
         self._where = str(directory or "memory")
         self._logs: dict[str, SessionLog] = {}
-        self._undo: list[dict[SessionLog, Numbers]] = []
+        self._transaction = _Transaction(self._begin, self._end)
+        self._writes: dict[Callable[[], None], None] = {}
+        self._undo: list[tuple[Callable[..., object], tuple[object, ...]]] = []
+        self._marks: list[int] = []
+        """For each open transaction, the length of ``_undo`` at its beginning."""
+        self._sync_thread = trio.CapacityLimiter(1)
         self._sync_lock = trio.Lock()
-        self._synced_changes = -1
+        self._synced_changes, self._flush_s = -1, _INLINE_S
         self._write_ahead_log: int | None = None
         self._failure: StorageFailed | None = None
         with ExitStack() as resources:
@@ -95,7 +120,7 @@ class Store:
                 self.db = self._open(directory, resources)
             except (OSError, sqlite3.Error) as error:
                 raise self._failed(error) from error
-            self._resources = resources.pop_all()
+            self._cursor, self._resources = self.db.cursor(), resources.pop_all()
 
     def _open(self, directory: Path | None, resources: ExitStack) -> sqlite3.Connection:
         if directory is not None:
@@ -105,17 +130,20 @@ class Store:
         resources.callback(db.close)
         if (found := db.execute("PRAGMA user_version").fetchone()[0]) > _FORMAT:
             raise StorageFailed("the FIX store was written by a newer version", where=self._where)
-        # With NORMAL a commit does not flush the write-ahead log. ``sync`` does, outside the event loop.
-        db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;")
-        db.executescript(_FROM_FORMAT_1 if found == 1 else _TABLES)
+        # With NORMAL a commit does not flush the write-ahead log. ``sync`` does.
+        db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = FAST;")
+        db.executescript(_FROM_FORMAT_1 + _TABLES if found == 1 else _TABLES)
         if directory is not None:
             self._write_ahead_log = os.open(directory / f"{FILE}-wal", os.O_RDWR | os.O_CLOEXEC)
             resources.callback(os.close, self._write_ahead_log)
+            # A flush of a file that has not grown writes no metadata. SQLite ignores zeros after the last frame.
+            for offset in range(os.fstat(self._write_ahead_log).st_size, _LOG_BYTES, 4_096):
+                os.pwrite(self._write_ahead_log, bytes(4_096), offset)
             sync_directory(directory)
             sync_directory(directory.resolve().parent)
         return db
 
-    def _failed(self, error: Exception) -> StorageFailed:
+    def _failed(self, error: BaseException) -> StorageFailed:
         self._failure = StorageFailed("the FIX store cannot be used", where=self._where, why=str(error))
         return self._failure
 
@@ -128,48 +156,79 @@ class Store:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    @contextmanager
-    def transaction(self) -> Iterator[sqlite3.Connection]:
+    def transaction(self) -> AbstractContextManager[sqlite3.Connection]:
         """Keep all changes of the block, or none if it raises. Transactions nest.
 
         After a failure of the disk, this and every later transaction raise StorageFailed.
         """
+        return self._transaction
+
+    def joined(self) -> AbstractContextManager[object]:
+        """Like ``transaction``, but inside another one the block has no rollback of its own, which is faster."""
+        return _JOINED if self._marks else self._transaction
+
+    def changed(self, write: Callable[[], None], undo: Callable[..., object], *arguments: object) -> None:
+        """Make a change in memory part of the current transaction.
+
+        A rollback calls ``undo(*arguments)``. The commit calls each distinct ``write`` once, to store the changes. If
+        that fails, so does the store.
+        """
+        assert self._marks, "the FIX store is changed outside a transaction"
+        self._writes[write] = None
+        self._undo.append((undo, arguments))
+
+    def _begin(self) -> sqlite3.Connection:
         if self._failure is not None:
             raise self._failure
-        db, is_outermost = self.db, not self._undo
-        before: dict[SessionLog, Numbers] = {}
-        self._undo.append(before)
         try:
-            db.execute("BEGIN IMMEDIATE" if is_outermost else "SAVEPOINT nested")
-            yield db
-            if is_outermost:
-                db.executemany(
-                    "UPDATE fix_sessions SET resets = ?, next_in = ?, next_out = ?, written = ?, confirmed = ?, "
-                    "stored_bytes = ? WHERE id = ?",
-                    [(*log.numbers, log.id) for log in before],
-                )
-                db.execute("COMMIT")
-            else:
-                db.execute("RELEASE nested")
-                for log, numbers in before.items():
-                    self._undo[-2].setdefault(log, numbers)
-        except BaseException as error:
-            for log, numbers in before.items():
-                log.numbers = numbers
-            if db.in_transaction and is_outermost:
-                db.execute("ROLLBACK")
-            elif db.in_transaction and self._failure is None:
-                db.execute("ROLLBACK TO nested")
-                db.execute("RELEASE nested")
-            if isinstance(error, sqlite3.Error) and _is_storage_fault(error):
+            self._cursor.execute("SAVEPOINT nested" if self._marks else "BEGIN IMMEDIATE")
+        except sqlite3.Error as error:
+            if _is_storage_fault(error):
                 raise self._failed(error) from error
             raise
+        self._marks.append(len(self._undo))
+        return self.db
+
+    def _end(self, error: BaseException | None) -> None:
+        try:
+            if error is None:
+                self._keep()
+            else:
+                self._roll_back(error)
         finally:
-            self._undo.pop()
+            self._marks.pop()
+            if not self._marks:
+                self._undo.clear()
+                self._writes.clear()
+
+    def _keep(self) -> None:
+        is_outermost = len(self._marks) == 1
+        try:
+            for write in self._writes if is_outermost else ():
+                write()
+            self._cursor.execute("COMMIT" if is_outermost else "RELEASE nested")
+        except BaseException as error:
+            if is_outermost and self._writes:  # Memory may be ahead of the file.
+                self._failed(error)
+            self._roll_back(error)
+            raise
+
+    def _roll_back(self, error: BaseException) -> None:
+        while len(self._undo) > self._marks[-1]:
+            undo, arguments = self._undo.pop()
+            undo(*arguments)
+        db = self.db
+        if db.in_transaction and len(self._marks) == 1:
+            db.execute("ROLLBACK")
+        elif db.in_transaction and self._failure is None:
+            db.execute("ROLLBACK TO nested")
+            db.execute("RELEASE nested")
+        if isinstance(error, sqlite3.Error) and _is_storage_fault(error):
+            raise self._failed(error) from error
 
     async def sync(self) -> None:
         """Wait until every finished transaction is on disk. Raises StorageFailed."""
-        assert not self._undo, "a task awaits inside a transaction of the FIX store"
+        assert not self._marks, "a task awaits inside a transaction of the FIX store"
         wanted = self.db.total_changes
         async with self._sync_lock:
             if self._failure is not None:
@@ -177,10 +236,18 @@ class Store:
             if self._write_ahead_log is not None and self._synced_changes < wanted:
                 reached = self.db.total_changes
                 try:
-                    await trio.to_thread.run_sync(os.fsync, self._write_ahead_log, limiter=trio.CapacityLimiter(1))
+                    if self._flush_s < _INLINE_S:
+                        self._flush(self._write_ahead_log)
+                    else:
+                        await trio.to_thread.run_sync(self._flush, self._write_ahead_log, limiter=self._sync_thread)
                 except OSError as error:
                     raise self._failed(error) from error
                 self._synced_changes = reached
+
+    def _flush(self, file: int) -> None:
+        began_s = perf_counter()
+        os.fdatasync(file)
+        self._flush_s = perf_counter() - began_s
 
     def log(self, name: str) -> SessionLog:
         """Return the state of the named session, which is created if it is new."""
@@ -195,7 +262,7 @@ class Store:
 
     def set_numbers(self, log: SessionLog, numbers: Numbers) -> None:
         """Change a session's counters as part of the current transaction."""
-        self._undo[-1].setdefault(log, log.numbers)
+        self.changed(log.write_numbers, setattr, log, "numbers", log.numbers)
         log.numbers = numbers
 
 
@@ -214,12 +281,22 @@ class SessionLog:
     def update(self, **changes: int) -> None:
         self._store.set_numbers(self, self.numbers._replace(**changes))
 
+    def expect(self, next_in: int) -> None:
+        resets, _, *rest = self.numbers
+        self._store.set_numbers(self, Numbers(resets, next_in, *rest))
+
+    def write_numbers(self) -> None:
+        self._store.db.execute(
+            "UPDATE fix_sessions SET resets = ?, next_in = ?, next_out = ?, written = ?, confirmed = ?, "
+            "stored_bytes = ? WHERE id = ?",
+            (*self.numbers, self.id),
+        )
+
     def append(self, type: str, time_ms: int, frame: bytes) -> None:
         """Store a message under the next outbound number."""
         resets, next_in, number, written, confirmed, stored_bytes = self.numbers
-        self._store.db.execute(
-            "INSERT INTO fix_messages VALUES (?, ?, ?, ?, ?, ?)", (self.id, resets, number, type, time_ms, frame)
-        )
+        row = self.id, resets, number, type, time_ms, bytearray(frame)  # For bytes, sqlite3 looks for an adapter.
+        self._store.db.execute("INSERT INTO fix_messages VALUES (?, ?, ?, ?, ?, ?)", row)
         self._store.set_numbers(
             self, Numbers(resets, next_in, number + 1, written, confirmed, stored_bytes + len(frame))
         )

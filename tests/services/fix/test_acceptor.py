@@ -58,8 +58,9 @@ async def until(condition):
 async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_path, monkeypatch) -> None:
     flushes, allowed = [], threading.Event()
     allowed.set()
+    monkeypatch.setattr("p2pledger.services.fix.store._INLINE_S", 0)  # The disk counts as slow.
     async with serving(tmp_path) as (port, session):
-        monkeypatch.setattr(os, "fsync", lambda file: (flushes.append(file), allowed.wait(60)))
+        monkeypatch.setattr(os, "fdatasync", lambda file: (flushes.append(file), allowed.wait(60)))
         await assert_echoes(port, OTHER, 500)
         assert 0 < len(flushes) < 100
         async with connect(HOST, port, CLIENT) as client:
@@ -71,6 +72,18 @@ async def test_nothing_is_sent_before_it_is_flushed_and_flushes_are_shared(tmp_p
             assert client.session.next_in == 2
             allowed.set()
             assert await client.receive() == report("a")
+
+
+async def test_a_fast_disk_is_flushed_in_the_event_loop_and_a_slow_one_in_a_thread(tmp_path, monkeypatch) -> None:
+    threads, durations_s = [], iter([0, 0, 0, 0, 0, 1, 0, 0, 0, 0])
+    with Store(tmp_path) as store:
+        monkeypatch.setattr(os, "fdatasync", lambda file: threads.append(threading.current_thread()))
+        monkeypatch.setattr("p2pledger.services.fix.store.perf_counter", durations_s.__next__)
+        for name in "abcde":
+            store.log(name)
+            await store.sync()
+            await store.sync()
+    assert [each is threading.current_thread() for each in threads] == [False, True, True, False, True]
 
 
 async def test_wrong_passwords_for_one_session_do_not_delay_another() -> None:
@@ -106,7 +119,7 @@ async def test_a_failed_flush_stops_the_store(tmp_path, monkeypatch) -> None:
     with Store(tmp_path) as store:
         with pytest.raises(DirectoryInUse):
             Store(tmp_path)
-        monkeypatch.setattr(os, "fsync", lambda file: os.close(-1))
+        monkeypatch.setattr(os, "fdatasync", lambda file: os.close(-1))
         with pytest.raises(StorageFailed):
             await store.sync()
         with pytest.raises(StorageFailed), store.transaction():

@@ -9,6 +9,7 @@ work to the store, so the process may die at any moment:
 
 ``executions.py`` reads that stream from the node, and from an index to catch up.
 ``orders.py`` and ``post_trade.py`` translate requests into operations, with the readers of ``fields.py`` and the
-look-ups of ``market.py``. ``reports.py`` writes the answers, and ``records.py`` holds the rows. ``server.py`` runs all
-tenants of a ``config.py``; ``credentials.py`` and ``starter.py`` make passwords, certificates and a first file.
+look-ups of ``market.py``. ``reports.py`` writes the answers. ``records.py`` reads and saves a tenant's rows, which
+``rows.py`` keeps. ``server.py`` runs all tenants of a ``config.py``; ``credentials.py`` and ``starter.py`` make
+passwords, certificates and a first file.
 """

@@ -150,7 +150,7 @@ class LiveExecutions(Stream[Any]):
             if tuple(map(type, own)) != _TYPES or own[3] not in range(len(ExecutionKind)):
                 read_entry(ExecutionEntry, own[1:])  # It names the fault.
             book = self._books.get(label) or await self._book(label)
-            found.append(Execution(own, book, block, ids.get(own[1])))  # type: ignore[arg-type]
+            found.append(Execution(own, book, block, ids.get(own[1])))
         return found
 
     async def _book(self, values: tuple[Value, ...]) -> Book:

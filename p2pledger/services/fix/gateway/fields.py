@@ -5,22 +5,24 @@ Each message has a list of the tags that it may carry. Any other tag is refused 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from datetime import date
 from enum import Enum, auto
 from fractions import Fraction
-from typing import Final
+from functools import lru_cache
+from typing import Any, Final
 
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.trading import Side
-from p2pledger.services.fix.message import Fields, Message, Reject
+from p2pledger.services.fix.message import DECIMAL, Fields, Message, Reject
 from p2pledger.services.fix.tags import Tag
 
 NO_SYMBOL: Final = "[N/A]"
 ISIN: Final = "4"
 """The SecurityIDSource of an ISIN."""
 SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
+_MAX_DECIMALS: Final = 32
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 
 
@@ -96,9 +98,11 @@ def drop(fields: Fields, ignored: Collection[int]) -> None:
 
 def require_supported(message: Message, known: Collection[int], choices: Mapping[int, Collection[str]]) -> None:
     """Refuse a tag that is not ``known``, and a value that is not among its tag's ``choices``."""
-    if Tag.DeliverToCompID in message.header:
+    if Tag.DeliverToCompID in message.header.values:
         raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.DeliverToCompID)} is not supported")
-    for tag, text in walk(message):
+    has_groups = tuple in map(type, message.values.values())
+    fields: Iterable[tuple[int, Any]] = walk(message) if has_groups else message.values.items()
+    for tag, text in fields:
         if tag in choices:
             if text not in choices[tag]:
                 supported = ", ".join(choices[tag])
@@ -108,9 +112,9 @@ def require_supported(message: Message, known: Collection[int], choices: Mapping
 
 
 def required(fields: Fields, tag: int) -> str:
-    if tag not in fields:
+    if not (text := fields.get(tag)):
         raise Refusal(Cause.OTHER, f"{named(tag)} is missing")
-    return fields[tag]
+    return text
 
 
 def positive(fields: Fields, tag: int, cause: Cause) -> Fraction:
@@ -121,14 +125,28 @@ def positive(fields: Fields, tag: int, cause: Cause) -> Fraction:
     return value
 
 
+@lru_cache(maxsize=4_096)
+def _scaled(text: str, decimals: int) -> int:
+    """Return a decimal text as a count of 10^-decimals; 0 unless that is a whole number above zero."""
+    whole, _, fraction = text.partition(".")
+    count, rest = divmod(int(whole + fraction) * 10**decimals, 10 ** len(fraction))
+    return 0 if rest or count < 0 else count
+
+
+def require_positive(fields: Fields, tag: int, cause: Cause) -> None:
+    """Like ``positive``, without the cost of a fraction."""
+    if not (DECIMAL.fullmatch(text := fields.get(tag)) and _scaled(text, _MAX_DECIMALS)):
+        positive(fields, tag, cause)
+
+
 def units(fields: Fields, tag: int, decimals: int, cause: Cause) -> int:
     """Return a required number as a count of 10^-decimals. It is never rounded."""
-    count = positive(fields, tag, cause) * 10**decimals
-    if count.denominator != 1:
+    if not (DECIMAL.fullmatch(text := fields.get(tag)) and (count := _scaled(text, decimals))):
+        positive(fields, tag, cause)
         raise Refusal(cause, f"{named(tag)} has more than {decimals} decimals")
     if count > U64_MAX:
         raise Refusal(cause, f"{named(tag)} is too large")
-    return int(count)
+    return count
 
 
 def day(fields: Fields, tag: int) -> int:
@@ -144,9 +162,9 @@ def symbol_of(fields: Fields) -> str:
 
 
 def isin_of(fields: Fields) -> str:
-    if Tag.SecurityID in fields and fields.get(Tag.SecurityIDSource) != ISIN:
+    if (isin := fields.get(Tag.SecurityID)) and fields.get(Tag.SecurityIDSource) != ISIN:
         raise Refusal(Cause.INSTRUMENT, f"{named(Tag.SecurityID)} needs {named(Tag.SecurityIDSource)} = 4 (ISIN)")
-    return fields.get(Tag.SecurityID)
+    return isin
 
 
 def party_in_role(fields: Fields, role: int) -> str:
@@ -159,7 +177,7 @@ def party_in_role(fields: Fields, role: int) -> str:
 
 def account_of(fields: Fields) -> str:
     """Return Account, or else the party in the role of customer account, or ""."""
-    account, customer = fields.get(Tag.Account), party_in_role(fields, 24)
+    account, customer = fields.get(Tag.Account), party_in_role(fields, 24) if Tag.NoPartyIDs in fields.values else ""
     if account and customer and account != customer:
         raise Refusal(Cause.ACCOUNT, f"{named(Tag.Account)} differs from the party with {named(Tag.PartyRole)} = 24")
     return account or customer

@@ -23,7 +23,7 @@ from p2pledger.services.fix.gateway.executions import Execution, LiveExecutions,
 from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
-from p2pledger.services.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.services.fix.gateway.records import packed, unpacked
 from p2pledger.services.fix.gateway.reports import (
     CANCELED,
     EXPIRED,
@@ -33,11 +33,12 @@ from p2pledger.services.fix.gateway.reports import (
     REPLACED,
     RESTATED,
     TRADE,
-    execution_report,
     explained,
     terms_of,
+    with_state,
 )
 from p2pledger.services.fix.gateway.rounds import salt_of
+from p2pledger.services.fix.gateway.rows import Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import Message, Value, format_timestamp
 from p2pledger.services.fix.tags import Tag
@@ -93,7 +94,8 @@ class Follower:
         if account != self._account and not self._market.is_venue:
             return
         order, request = self._owner_of(execution, kind)
-        if request is None and (order is None or execution.replaces) and self._recover(execution, kind, order):
+        may_be_lost = request is None and (order is None or execution.replaces)
+        if is_recovered := may_be_lost and self._recover(execution, kind, order):
             order, request = self._owner_of(execution, kind)
         if order is None and not self._copies:
             return
@@ -104,8 +106,9 @@ class Follower:
         if request is not None and kind != NEW:
             more |= {Tag.ClOrdID: request.reference, Tag.OrigClOrdID: before[Tag.ClOrdID]}
         if request is not None and kind in (NEW, REPLACED):
-            terms = terms_of(unpacked(request.message))
-            terms[Tag.Account] = before[Tag.Account]
+            if kind == REPLACED or is_recovered:
+                terms = terms_of(unpacked(request.message))
+                terms[Tag.Account] = before[Tag.Account]
             if terms[Tag.Symbol] == NO_SYMBOL:
                 terms[Tag.Symbol] = execution.book.symbol
         elif request is not None:
@@ -128,7 +131,8 @@ class Follower:
             order.text = wire_text(_why_cancelled(execution))
         order.terms, order.account = packed(terms), account
         _advance(order, execution, kind)
-        report = execution_report(order, kind, execution.block.time_ms, more)
+        block = execution.block
+        report = with_state(terms, order, kind, execution_id(block.height, execution.number), block.time_ms, more)
         if is_own:
             self._records.save(order)
             if request is None:
@@ -212,7 +216,7 @@ class Follower:
 
 def _for_version(report: Message, session: str) -> Message:
     """FIX 4.4 has no TrdMatchID in this message, and no value of LastLiquidityInd for auctions."""
-    if not session.startswith(FIX44) or Tag.TrdMatchID not in report:
+    if Tag.TrdMatchID not in report.values or not session.startswith(FIX44):
         return report
     plain = Message("8", report, report.header)
     plain[Tag.TrdMatchID] = None
@@ -223,10 +227,7 @@ def _for_version(report: Message, session: str) -> Message:
 
 def _details(execution: Execution) -> dict[int, Value]:
     height, book = execution.block.height, execution.book
-    details: dict[int, Value] = {
-        Tag.ExecID: execution_id(height, execution.number),
-        Tag.SecondaryOrderID: execution.order.hex(),
-    }
+    details: dict[int, Value] = {Tag.SecondaryOrderID: execution.order.hex()}
     if execution.trade:
         trade = trade_id(height, execution.trade)
         details |= {

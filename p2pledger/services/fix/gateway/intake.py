@@ -13,15 +13,17 @@ from __future__ import annotations
 import logging
 import re
 from hashlib import sha256
+from operator import ge
 from typing import Final
 
 from p2pledger.services.fix.gateway.config import Right, SessionConfig
-from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of, tags
 from p2pledger.services.fix.gateway.market import account_text
 from p2pledger.services.fix.gateway.orders import check_change, check_order
 from p2pledger.services.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
-from p2pledger.services.fix.gateway.records import Order, Request, State, packed, unpacked
+from p2pledger.services.fix.gateway.records import packed, unpacked
 from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
+from p2pledger.services.fix.gateway.rows import Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import (
     ROUTING_TAGS,
@@ -38,6 +40,9 @@ from p2pledger.services.fix.tags import Tag
 
 MAX_WAITING: Final = 4_096
 """Requests of one session without an outcome. Beyond that the gateway stops reading its connection."""
+_MAX_UNANSWERED: Final = 32_768
+_MAX_UNANSWERED_BYTES: Final = 32 * 2**20
+"""The same for all requests without an answer, which are in memory. Their executions may wait for an index."""
 _MESSAGES: Final = {
     **dict.fromkeys("DFGH", (Right.ORDERS, Tag.ClOrdID)),
     "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
@@ -48,8 +53,9 @@ _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
 """Of a header field such as SenderSubID, which every report about the request repeats."""
 _LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
-_MAY_CHANGE: Final = frozenset({Tag.TransactTime, Tag.Text})
+_MAY_CHANGE: Final = tags("TransactTime Text")
 """Between a request and its repetition."""
+_RESEND_FLAGS: Final = tags("PossDupFlag PossResend")
 _WARNING_SHARE: Final = 0.8
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -58,14 +64,16 @@ _log: Final = logging.getLogger("p2pledger.fix")
 def _content(fields: Fields) -> list[tuple[int, object]]:
     """Return what a repetition must share with its request: each field, in its own entry of a group."""
     return [
-        (tag, value if isinstance(value, str) else [*map(_content, value)])
-        for tag, value in sorted(fields.items())
-        if tag not in _MAY_CHANGE
+        item if type(item[1]) is str else (item[0], [*map(_content, item[1])])  # type: ignore[arg-type]
+        for item in sorted(fields.values.items())
+        if item[0] not in _MAY_CHANGE
     ]
 
 
 def _first_sent_ms(message: Message, now_ms: int) -> int:
     """A resent request may have waited for the gateway, or have traded before the store was restored."""
+    if _RESEND_FLAGS.isdisjoint(message.header.values):
+        return now_ms
     times = [message.header.get(Tag.OrigSendingTime)] if message.header.flag(Tag.PossDupFlag) else []
     if message.header.flag(Tag.PossResend):
         times.append(message.get(Tag.TransactTime))
@@ -80,7 +88,7 @@ class Intake(Application):
         self._warned: set[str] = set()
 
     async def ready(self, session: Session) -> None:
-        while self._records.count_waiting(session.name) >= MAX_WAITING:
+        while any(map(ge, self._records.backlog(session.name), (MAX_WAITING, _MAX_UNANSWERED, _MAX_UNANSWERED_BYTES))):
             await self._tenant.changed(session.name)
 
     def on_message(self, session: Session, message: Message) -> None:
@@ -100,14 +108,14 @@ class Intake(Application):
             raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
         if not _IDENTIFIER.fullmatch(reference):
             raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
-        for tag in ROUTING_TAGS:
+        for tag in ROUTING_TAGS if message.is_routed else ():
             if len(message.header.get(tag)) > _MAX_ROUTE_LENGTH:
                 raise Reject(Reason.VALUE_IS_INCORRECT, tag, f"{named(tag)} has over {_MAX_ROUTE_LENGTH} characters")
         digest = sha256(repr((message.type, _content(message))).encode()).digest()[:16]
         if (earlier := self._records.named(session.name, kind, reference)) is not None:
             return self._repeat(earlier, message, is_same=earlier.digest == digest)
         number, at_ms = self._records.next_number(), _first_sent_ms(message, tenant.clock.utc_ms())
-        request = Request(number, tenant.config.comp_id, session.name, kind, reference, digest, at_ms, packed(message))
+        request = Request(number, tenant.config.comp_id, session.name, +kind, reference, digest, at_ms, packed(message))
         request.type = message.type
         try:
             self._check(request, message, config)

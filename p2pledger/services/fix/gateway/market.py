@@ -26,11 +26,12 @@ from p2pledger.primitives.names import asset_text, suggestion
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
-from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, named, symbol_of
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, named, symbol_of, tags
 from p2pledger.services.fix.message import Fields
 from p2pledger.services.fix.tags import Tag
 
 _CACHE_S: Final = 5.0
+_OF_BOOKS: Final = tags("ExDestination SecurityExchange Symbol SecurityID SecurityIDSource Currency SettlCurrency")
 
 
 def code_of(asset: bytes) -> str:
@@ -47,6 +48,9 @@ class Market:
         self._names_s = self._round_s = trio.current_time()
         self._cleared_s = -inf
         self._books: dict[tuple[bytes, str, str], list[BookLine]] = {}
+        self._described: dict[tuple[object, ...], BookLine] = {}
+        """By the values of ``_OF_BOOKS`` in a message."""
+        self._found: dict[str, bytes] = {}
         self._calendars: TableReader | None = None
         self._called = {account: name for name, account in names.accounts.items()}
         self.party = self._configured(config.party)
@@ -88,12 +92,14 @@ class Market:
         self._round_s = trio.current_time()
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
+            self._described, self._found = {}, {}
 
     async def _fresh_names(self) -> Names:
         if self._names_s < self._round_s:
             began_s = trio.current_time()
             self._names, self._names_s = await all_names(self.client), began_s
             self._called = {account: name for name, account in self._names.accounts.items()}
+            self._described, self._found = {}, {}
         return self._names
 
     async def names_of_assets(self, fresh: bool) -> Names:
@@ -108,9 +114,10 @@ class Market:
 
     async def any_account(self, text: str) -> bytes:
         """Return the account of a party's name, or of 64 hexadecimal digits."""
-        account = self._names.find_account(text) or (await self._fresh_names()).find_account(text)
-        if account is None:
+        account = self._found.get(text) or self._names.find_account(text)
+        if account is None and (account := (await self._fresh_names()).find_account(text)) is None:
             raise Refusal(Cause.ACCOUNT, f"there is no party or account {text[:64]}")
+        self._found[text] = account
         return account
 
     async def own_account(self, session: SessionConfig, text: str) -> bytes:
@@ -120,6 +127,12 @@ class Market:
 
     async def book(self, message: Fields) -> BookLine:
         """Return the one book that the venue, Symbol, SecurityID and Currency of a message describe."""
+        key = tuple(map(message.values.get, _OF_BOOKS))
+        if (book := self._described.get(key)) is None:
+            book = self._described[key] = await self._book(message)
+        return book
+
+    async def _book(self, message: Fields) -> BookLine:
         venue, symbol, isin = await self._venue_of(message), symbol_of(message), isin_of(message)
         if not symbol and not isin:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")

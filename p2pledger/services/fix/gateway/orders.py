@@ -18,7 +18,7 @@ from p2pledger.services.fix.gateway.fields import (
     day,
     isin_of,
     named,
-    positive,
+    require_positive,
     require_supported,
     symbol_of,
     tags,
@@ -39,6 +39,7 @@ TIMES_IN_FORCE: Final = {
     GOOD_TILL_DATE: TimeInForce.GTC,
 }
 _SELF_TRADE: Final = {"1": SelfTradePolicy.CANCEL_INCOMING, "2": SelfTradePolicy.CANCEL_RESTING}
+_EXPIRIES: Final = Tag.ExpireTime, Tag.ExpireDate
 _PRICE_TYPES: Final = {1: "2", 100: "1"}
 """By ``quoted_per``: per unit, or a percentage."""
 
@@ -61,7 +62,7 @@ _CHOICES: Final[dict[int, tuple[str, ...]]] = {
 def check_order(message: Message, session: SessionConfig) -> None:
     """Refuse a D or a G for any fault that shows without the ledger."""
     require_supported(message, _OF_ORDERS, _CHOICES)
-    positive(message, Tag.OrderQty, Cause.QUANTITY)
+    require_positive(message, Tag.OrderQty, Cause.QUANTITY)
     _price(message)
     _time_in_force(message)
     isin_of(message)
@@ -95,7 +96,7 @@ def _price(message: Message) -> int:
 
 def _time_in_force(message: Message) -> TimeInForce:
     text = message.get(Tag.TimeInForce, "0")
-    expiries = [tag for tag in (Tag.ExpireTime, Tag.ExpireDate) if tag in message]
+    expiries = [*filter(message.values.__contains__, _EXPIRIES)]
     if text == GOOD_TILL_DATE and len(expiries) != 1:
         what = f"good till date needs either {named(Tag.ExpireTime)} or {named(Tag.ExpireDate)}"
         raise Refusal(Cause.UNSUPPORTED, what)
@@ -112,9 +113,7 @@ def _time_in_force(message: Message) -> TimeInForce:
 async def _expiry_ms(market: Market, message: Message, book: BookLine) -> int:
     if Tag.ExpireTime in message:
         return max(1, message.timestamp_ms(Tag.ExpireTime))
-    if Tag.ExpireDate in message:
-        return max(1, close_of(await market.calendar(book.security, book.calendar), day(message, Tag.ExpireDate)))
-    return 0
+    return max(1, close_of(await market.calendar(book.security, book.calendar), day(message, Tag.ExpireDate)))
 
 
 async def trading_order(
@@ -134,7 +133,7 @@ async def trading_order(
         quantity=units(message, Tag.OrderQty, book.security_decimals, Cause.QUANTITY),
         price=_price(message),
         time_in_force=_time_in_force(message),
-        expires_ms=await _expiry_ms(market, message, book),
+        expires_ms=await _expiry_ms(market, message, book) if message.get(Tag.TimeInForce) == GOOD_TILL_DATE else 0,
         self_trade=_SELF_TRADE[message.get(Tag.SelfMatchPreventionInstruction, "1")],
         reference=message[Tag.ClOrdID],
         account=b"" if signer == account else account,

@@ -1,151 +1,60 @@
-"""The gateway's rows in the FIX store. Requests stay for ever, so a session's identifier is never used twice."""
+"""A tenant's rows in the FIX store. Requests stay for ever, so a session's identifier is never used twice."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields
-from enum import IntEnum
-from operator import attrgetter
+from itertools import islice
 from typing import Any, Final
 
 import msgpack
 
 from p2pledger.engine.storage.errors import WrongStore
+from p2pledger.services.fix.gateway.rows import ORDER_ROW, REQUEST_ROW, Order, Request, Row, Rows, State
 from p2pledger.services.fix.message import Fields, Message
-from p2pledger.services.fix.store import Store
 
 _TABLES: Final = """
 gateway_tenants (tenant TEXT PRIMARY KEY, network BLOB, account BLOB) WITHOUT ROWID
 gateway_cursors (tenant TEXT, account BLOB, cursor TEXT, PRIMARY KEY (tenant, account)) WITHOUT ROWID
 gateway_usage (session TEXT PRIMARY KEY, bytes INTEGER) WITHOUT ROWID
 gateway_replaced (tenant TEXT, current BLOB, first BLOB, PRIMARY KEY (tenant, current)) WITHOUT ROWID"""
-_INDEXES: Final = """
-UNIQUE INDEX IF NOT EXISTS gateway_references ON gateway_requests (session, kind, reference)
-INDEX IF NOT EXISTS gateway_waiting ON gateway_requests (session, state, number) WHERE state < 2
-INDEX IF NOT EXISTS gateway_unanswered ON gateway_requests (chain, number) WHERE state < 4
-INDEX IF NOT EXISTS gateway_made ON gateway_requests (record) WHERE length(record)
-INDEX IF NOT EXISTS gateway_open ON gateway_orders (tenant, current) WHERE length(current)"""
 
 _ROW_BYTES: Final = 1_024
 """An estimate of a request's other columns, its answer, its order and their indexes."""
-_BEHIND_HELD: Final = """state = 0 AND chain AND (
-EXISTS (SELECT 1 FROM gateway_requests AS first WHERE first.number = gateway_requests.chain AND first.state = -1) OR
-type != 'F' AND EXISTS (SELECT 1 FROM gateway_requests AS other
-    WHERE other.state < 4 AND other.chain = gateway_requests.chain AND other.state = -1))"""
-"""A queued request waits for a held one about its order or trade. A cancellation waits only for the order itself."""
 
 
-class State(IntEnum):
-    """The progress of a request. The store's indexes name these numbers."""
-
-    HELD = -1
-    """Its transaction was refused without a trace on the ledger, so it may still be executed."""
-    QUEUED = 0
-    SIGNED = 1
-    """Its transaction is stored, and may have been submitted."""
-    EXECUTED = 2
-    """Its execution has not come from the stream yet."""
-    REFUSED = 3
-    """Its answer waits for earlier reports about its order."""
-    ANSWERED = 4
+def _plain(group: Fields) -> dict[int, Any]:
+    return group.values
 
 
-@dataclass(slots=True)
-class Request:
-    """A message of type D, F, G, AE or J. ``reference`` is its identifier, which is unique in ``session`` and ``kind``.
-
-    ``chain`` is the number of the request that began its order or trade. ``record`` is the trading order or the
-    instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
-    earlier request of the same round makes that target. ``cause`` and ``text`` explain a refusal, which with
-    ``awaits_end`` is sent after the order's last report, and of a held request when its transaction has expired.
-    ``answer`` is kept for a resent request.
-    ``received_ms`` of a message that arrives as a resend is when the client first sent it.
-    """
-
-    number: int
-    tenant: str
-    session: str
-    kind: int
-    reference: str
-    digest: bytes
-    received_ms: int
-    message: bytes
-    chain: int = 0
-    state: int = State.QUEUED
-    account: bytes = b""
-    record: bytes = b""
-    target: bytes = b""
-    is_pipelined: bool = False
-    signed: bytes = b""
-    transaction_id: bytes = b""
-    cause: str = ""
-    text: str = ""
-    awaits_end: bool = False
-    answer: bytes = b""
-    type: str = ""
-
-
-@dataclass(slots=True)
-class Order:
-    """An order as its session has been told. ``number`` is that of its NewOrderSingle.
-
-    ``terms`` are the fields of its last accepted request that reports repeat. ``current`` is its trading order on the
-    ledger while that is open. ``status`` is an OrdStatus, and ``text`` says why it ended.
-    """
-
-    number: int
-    tenant: str
-    session: str
-    order_id: str
-    terms: bytes
-    status: str = "A"
-    current: bytes = b""
-    account: bytes = b""
-    book: bytes = b""
-    filled: str = "0"
-    remaining: str = "0"
-    average_price: str = "0"
-    text: str = ""
-
-    @property
-    def has_ended(self) -> bool:
-        return self.status not in ("A", "0", "1")
+_pack: Final = msgpack.Packer(default=_plain).pack
 
 
 def packed(message: Message) -> bytes:
     """Return a message as the store keeps it."""
-
-    def plain(each: Fields) -> dict[int, Any]:
-        return {tag: value if isinstance(value, str) else [*map(plain, value)] for tag, value in each.items()}
-
-    return bytes(msgpack.packb([message.type, plain(message), plain(message.header)]))
+    data: bytes = _pack((message.type, message.values, message.header.values))
+    return data
 
 
 def unpacked(data: bytes) -> Message:
-    return Message(*msgpack.unpackb(data, strict_map_key=False))
+    kind, body, header = msgpack.unpackb(data, strict_map_key=False)
+    if header or list in map(type, body.values()):
+        return Message(kind, body, header)
+    return Message.of(kind, body, header)
 
 
-_NAMES: Final = {Request: "gateway_requests", Order: "gateway_orders"}
-_COLUMNS: Final = {kind: [field.name for field in fields(kind)] for kind in _NAMES}
-_VALUES: Final = {kind: attrgetter(*columns) for kind, columns in _COLUMNS.items()}
-_SAVE: Final = {
-    kind: f"INSERT OR REPLACE INTO {name} VALUES ({', '.join('?' * len(_COLUMNS[kind]))})"
-    for kind, name in _NAMES.items()
-}
+def _request(row: Row | None) -> Request | None:
+    return None if row is None else Request(*row)
 
 
 class Records:
-    """The rows of one tenant. Writing needs a transaction of the store."""
+    """The rows of one tenant. Each read returns a copy. Writing needs a transaction of the store."""
 
-    def __init__(self, store: Store, tenant: str) -> None:
-        self._db, self._tenant = store.db, tenant
-        with store.transaction() as db:
-            for kind, name in _NAMES.items():
-                columns = ", ".join(_COLUMNS[kind][1:])
-                db.execute(f"CREATE TABLE IF NOT EXISTS {name} (number INTEGER PRIMARY KEY, {columns})")
+    def __init__(self, rows: Rows, tenant: str) -> None:
+        self._rows, self.store, self._db, self._tenant = rows, rows.store, rows.store.db, tenant
+        self._used: dict[str, int] = {}
+        """The bytes of each session that the running transaction has charged."""
+        with rows.store.transaction() as db:
             for table in _TABLES.strip().splitlines():
                 db.execute(f"CREATE TABLE IF NOT EXISTS {table}")
-            for index in _INDEXES.strip().splitlines():
-                db.execute(f"CREATE {index}")
 
     def claim(self, network: bytes, account: bytes) -> None:
         """Bind the tenant to a network and a party. Raises WrongStore if it had others."""
@@ -159,60 +68,75 @@ class Records:
         return bool(self._db.execute("SELECT 1 FROM gateway_tenants WHERE tenant = ?", (self._tenant,)).fetchone())
 
     def save(self, row: Request | Order) -> None:
-        self._db.execute(_SAVE[type(row)], _VALUES[type(row)](row))
+        if type(row) is Request:
+            self._rows.save_request(REQUEST_ROW(row))
+        else:
+            self._rows.save_order(ORDER_ROW(row))
 
     def next_number(self) -> int:
-        return int(self._db.execute("SELECT coalesce(max(number), 0) + 1 FROM gateway_requests").fetchone()[0])
+        return self._rows.last_number + 1
 
     def charge(self, request: Request) -> int:
         """Count a new request in its session's quota, and return the bytes that the earlier ones have used."""
-        found = self._db.execute("SELECT bytes FROM gateway_usage WHERE session = ?", (request.session,)).fetchone()
-        used = int(found[0]) if found else 0
-        total = used + len(request.message) + _ROW_BYTES
-        self._db.execute("INSERT OR REPLACE INTO gateway_usage VALUES (?, ?)", (request.session, total))
+        session = request.session
+        if (used := self._used.get(session)) is None:
+            found = self._db.execute("SELECT bytes FROM gateway_usage WHERE session = ?", (session,)).fetchone()
+            used = int(found[0]) if found else 0
+        self._used[session] = used + len(request.message) + _ROW_BYTES
+        self.store.changed(self._write_usage, self._used.__setitem__, session, used)
         return used
 
-    def _requests(self, condition: str, *values: object) -> list[Request]:
-        return [Request(*row) for row in self._db.execute(f"SELECT * FROM gateway_requests WHERE {condition}", values)]
+    def _write_usage(self) -> None:
+        self._db.executemany("INSERT OR REPLACE INTO gateway_usage VALUES (?, ?)", self._used.items())
+        self._used.clear()
 
     def request(self, number: int) -> Request:
-        return self._requests("number = ?", number)[0]
+        return Request(*self._rows.request(number))
 
     def named(self, session: str, kind: int, reference: str) -> Request | None:
-        return next(iter(self._requests("session = ? AND kind = ? AND reference = ?", session, kind, reference)), None)
+        return _request(self._rows.named(session, int(kind), reference))
 
     def maker_of(self, record: bytes) -> Request | None:
         """Return the request that makes a trading order or an instruction."""
-        return next(iter(self._requests("length(record) AND record = ? AND tenant = ?", record, self._tenant)), None)
+        return _request(self._rows.maker_of(self._tenant, record))
+
+    def in_state(self, session: str, state: State) -> set[int]:
+        """Return the numbers of a session's unanswered requests in a state. The set changes with them."""
+        return self._rows.queue(session).numbers[state]
 
     def waiting(self, session: str, state: State, limit: int) -> list[Request]:
         """Return a session's oldest requests that are held, queued or signed; not those that wait for a held one."""
-        condition = f"state < 2 AND session = ? AND state = ? AND NOT ({_BEHIND_HELD}) ORDER BY number LIMIT ?"
-        return self._requests(condition, session, state, limit)
+        requests = map(self.request, sorted(self.in_state(session, state)))
+        if state != State.QUEUED or not (held := self.in_state(session, State.HELD)):
+            return list(islice(requests, limit))
 
-    def count_waiting(self, session: str) -> int:
-        found = self._db.execute("SELECT count(*) FROM gateway_requests WHERE state < 2 AND session = ?", (session,))
-        return int(found.fetchone()[0])
+        def is_free(request: Request) -> bool:
+            """A request waits for a held one about its order or trade; a cancellation only for the order itself."""
+            others = () if request.type == "F" or not request.chain else self._rows.of_chain(request.chain)
+            return request.chain not in held and held.isdisjoint(others)
+
+        return list(islice(filter(is_free, requests), limit))
+
+    def backlog(self, session: str) -> tuple[int, int, int]:
+        """Return how many requests of a session lack an outcome, how many lack an answer, and the bytes of those."""
+        queue = self._rows.queue(session)
+        held, queued, signed, executed, refused = map(len, queue.numbers.values())
+        return held + queued + signed, held + queued + signed + executed + refused, queue.size_bytes
 
     def unanswered(self, chain: int) -> list[Request]:
-        return self._requests("state < 4 AND chain = ? ORDER BY number", chain)
+        numbers = self._rows.of_chain(chain)
+        return [*map(self.request, sorted(numbers))] if numbers else []
 
     def order(self, number: int) -> Order:
-        return Order(*self._db.execute("SELECT * FROM gateway_orders WHERE number = ?", (number,)).fetchone())
+        return Order(*self._rows.order(number))
 
     def open_order(self, current: bytes) -> Order | None:
-        found = "SELECT * FROM gateway_orders WHERE length(current) AND tenant = ? AND current = ?"
-        row = self._db.execute(found, (self._tenant, current)).fetchone()
-        return row and Order(*row)
+        row = self._rows.open_order(self._tenant, current)
+        return None if row is None else Order(*row)
 
     def accounts_in_use(self) -> set[bytes]:
         """Return the accounts for which reports are still to come."""
-        found = self._db.execute(
-            "SELECT account FROM gateway_orders WHERE length(current) AND tenant = ?1 UNION "
-            "SELECT account FROM gateway_requests WHERE state < 4 AND state IN (-1, 1, 2) AND tenant = ?1",
-            (self._tenant,),
-        )
-        return {account for (account,) in found if account}
+        return self._rows.accounts_in_use(self._tenant)
 
     def cursor(self, account: bytes) -> str:
         found = "SELECT cursor FROM gateway_cursors WHERE tenant = ? AND account = ?"

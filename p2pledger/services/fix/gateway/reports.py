@@ -12,7 +12,8 @@ from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, wire_text
 from p2pledger.services.fix.gateway.post_trade import is_cancellation
-from p2pledger.services.fix.gateway.records import Order, unpacked
+from p2pledger.services.fix.gateway.records import unpacked
+from p2pledger.services.fix.gateway.rows import Order
 from p2pledger.services.fix.message import Fields, Message, Value, format_timestamp
 from p2pledger.services.fix.tags import Tag
 
@@ -33,11 +34,18 @@ ORDER_STATUS: Final = "I"
 """Values of ExecType (150) and OrdStatus (39)."""
 NO_ORDER_ID: Final = "NONE"
 
+
+def _numbers(names: str) -> tuple[int, ...]:
+    return tuple(Tag[name].value for name in names.split())
+
+
 _INSTRUMENT: Final = (Tag.Symbol, Tag.SecurityID, Tag.SecurityIDSource)
-_TERMS: Final = (
-    *(Tag.ClOrdID, Tag.SecondaryClOrdID, Tag.Account, *_INSTRUMENT, Tag.Side, Tag.OrderQty, Tag.OrdType, Tag.Price),
-    *(Tag.Currency, Tag.TimeInForce, Tag.ExpireDate, Tag.ExpireTime),
+_TERMS: Final = _numbers(
+    "ClOrdID SecondaryClOrdID Account Symbol SecurityID SecurityIDSource Side OrderQty OrdType Price Currency "
+    "TimeInForce ExpireDate ExpireTime"
 )
+_TOTALS: Final = _numbers("OrderID ExecID ExecType OrdStatus CumQty LeavesQty AvgPx TransactTime")
+_SYMBOL: Final = Tag.Symbol.value
 
 _CAUSES: Final[Mapping[int, Cause]] = {
     Reason.UNKNOWN_BOOK: Cause.INSTRUMENT,
@@ -113,28 +121,32 @@ def _echo(message: Fields, wanted: tuple[Tag, ...]) -> dict[int, Value]:
 
 def terms_of(message: Message) -> Message:
     """Return the fields of a request that its order's reports repeat, with the header that routes them back."""
-    terms = Message("8", _echo(message, _TERMS), message.reply_header())
-    terms[Tag.Symbol] = terms.get(Tag.Symbol, NO_SYMBOL)
+    given = message.values
+    terms = Message.of("8", {tag: given[tag][:128] for tag in _TERMS if tag in given}, {})
+    terms.values.setdefault(_SYMBOL, NO_SYMBOL)
+    if message.is_routed:
+        terms.header.update(message.reply_header())
     return terms
 
 
 def execution_report(order: Order, kind: str, time_ms: int, more: Mapping[int, Value]) -> Message:
-    """Return a report of an order's present state. ``more`` adds fields, and may replace the random ExecID."""
-    report = unpacked(order.terms)
-    totals: dict[int, Value] = {
-        Tag.OrderID: order.order_id,
-        Tag.ExecID: "0" if kind == ORDER_STATUS else f"G{secrets.token_hex(10)}",  # The specification asks for 0.
-        Tag.ExecType: kind,
-        Tag.OrdStatus: order.status,
-        Tag.CumQty: order.filled,
-        Tag.LeavesQty: order.remaining,
-        Tag.AvgPx: order.average_price,
-        Tag.TransactTime: format_timestamp(time_ms),
-        Tag.Text: order.text,
-    }
-    for tag, value in {**totals, **more}.items():
-        report[tag] = value
-    return report
+    """Return a report of an order's present state that is no execution on the ledger. ``more`` adds fields."""
+    identifier = "0" if kind == ORDER_STATUS else f"G{secrets.token_hex(10)}"  # The specification asks for 0.
+    return with_state(unpacked(order.terms), order, kind, identifier, time_ms, more)
+
+
+def with_state(
+    terms: Message, order: Order, kind: str, identifier: str, time_ms: int, more: Mapping[int, Value]
+) -> Message:
+    """Turn an order's terms into the report with this ExecType and ExecID."""
+    totals = order.status, order.filled, order.remaining, order.average_price
+    terms.values.update(
+        zip(_TOTALS, (order.order_id, identifier, kind, *totals, format_timestamp(time_ms)), strict=True)
+    )
+    if order.text:
+        terms[Tag.Text] = order.text
+    terms.update(more)
+    return terms
 
 
 def rejection(request: Message, order: Order | None, refusal: Refusal, version: str, time_ms: int) -> Message:

@@ -30,15 +30,18 @@ import logging
 import os
 from collections.abc import Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
+from functools import partial
 from hashlib import sha256
 from typing import Final
 
 import trio
 
+from p2pledger import core
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.executions import Executions
-from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
+from p2pledger.client.api.outbox import Kept
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -50,8 +53,9 @@ from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refus
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import trading_order
 from p2pledger.services.fix.gateway.post_trade import allocation, find_instruction, instruction, is_cancellation
-from p2pledger.services.fix.gateway.records import Order, Request, State, unpacked
+from p2pledger.services.fix.gateway.records import unpacked
 from p2pledger.services.fix.gateway.reports import acceptance, refusal_by_ledger
+from p2pledger.services.fix.gateway.rows import Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import Reject
 from p2pledger.services.fix.tags import Tag
@@ -68,6 +72,16 @@ _log: Final = logging.getLogger("p2pledger.fix")
 def salt_of(session: str, kind: int, reference: str) -> bytes:
     """Return the salt of a request, from its session's name, and the tag and the text of its identifier."""
     return sha256(encode(("FIX", session, int(kind), reference))).digest()[:16]
+
+
+def _signed(draft: Transaction, operations: Sequence[Operation], keypair: Keypair) -> list[bytes]:
+    """Return a transaction like the draft for each operation."""
+    network, valid_until, payer, fee = draft.network_id, draft.valid_until, draft.fee_payer, draft.max_fee
+    salts, keypairs = os.urandom(16 * len(operations)), [keypair]
+    return [
+        Transaction(network, valid_until, salts[16 * at : 16 * at + 16], payer, (operation,), fee).sign(keypairs)
+        for at, operation in enumerate(operations)
+    ]
 
 
 def _is_transient(error: Exception) -> bool:
@@ -132,28 +146,37 @@ class Rounds:
         if any(refusal.cause is Cause.STALE for _, refusal in refused):
             await self._wait_for_streams()
         if made:
-            draft = await market.client.draft([made[0][1]], market.party)
-            drafts = [replace(draft, salt=os.urandom(16), operations=(operation,)) for _, operation in made]
-            signed = await trio.to_thread.run_sync(
-                lambda: [each.sign([self._keypair]) for each in drafts], abandon_on_cancel=True
-            )
+            refused += await self._attach_transactions(made)
         with self._tenant.store.transaction():
             # Meanwhile the stream may have answered some, if the store was restored.
-            still_queued = {each.number for each in self._records.waiting(self._session, State.QUEUED, MAX_ROUND)}
+            still_queued = self._records.in_state(self._session, State.QUEUED)
             refused = [each for each in refused if each[0].number in still_queued]
-            for number, (request, _) in enumerate(made):
-                if request.number not in still_queued:
-                    continue
+            for request, _ in made:
+                if request.state == State.SIGNED and request.number in still_queued:
+                    self._records.save(request)
+            for request, refusal in refused:
+                request.record = b""
+                self._tenant.refuse(request, refusal)
+
+    async def _attach_transactions(self, made: Sequence[tuple[Request, Operation]]) -> list[tuple[Request, Refusal]]:
+        """Sign each request's operation. Return the requests whose transactions no node would accept."""
+        client, operations = self._market.client, [operation for _, operation in made]
+        sign = partial(_signed, await client.draft(operations[:1], self._market.party), operations, self._keypair)
+        signed = await trio.to_thread.run_sync(sign, abandon_on_cancel=True) if self._keypair.is_external else sign()
+        genesis = client.genesis
+        columns, faults = core.scan_transactions(signed, genesis.network_id, limits_of(genesis.parameters))
+        ids, at, bad, refused = columns.ids, 0, dict(faults), []
+        for number, (request, _) in enumerate(made):
+            if number not in bad:
+                request.transaction_id, at = ids[at : at + 32], at + 32
+            else:  # The node decides, by its present limits, unless this is no transaction at all.
                 try:
                     request.transaction_id = SignedTransaction.decode(signed[number]).id
                 except PeerFault as fault:
                     refused.append((request, Refusal(Cause.OTHER, str(fault))))
                     continue
-                request.state, request.signed = State.SIGNED, signed[number]
-                self._records.save(request)
-            for request, refusal in refused:
-                request.record = b""
-                self._tenant.refuse(request, refusal)
+            request.state, request.signed = State.SIGNED, signed[number]
+        return refused
 
     async def _wait_for_streams(self) -> None:
         """Let the streams catch up before a refusal: they may bring the order, if a restored store has missed it."""
@@ -191,9 +214,8 @@ class Rounds:
                 return Cancel(request.target, request.account)
             return await allocation(market, self._config, message, request.target)
 
-        order = self._records.order(request.chain)
-        terms = unpacked(order.terms)
         if request.type != "D":
+            order = self._records.order(request.chain)
             request.target, request.is_pipelined = before.record if before else self._head(order), before is not None
             if not request.target:
                 raise Refusal(Cause.TOO_LATE, "the order has ended")
@@ -202,7 +224,9 @@ class Rounds:
             return CancelTradingOrder(market.party if market.is_venue else request.account, request.target)
         if self._tenant.clock.utc_ms() - request.received_ms > self._max_age_s * 1_000:
             raise Refusal(Cause.STALE, f"the order did not reach the ledger within {self._max_age_s} s")
-        request.account = await market.own_account(self._config, terms[Tag.Account])
+        account = message.get(Tag.Account) if request.type == "D" else ""
+        account = account or unpacked(self._records.order(request.chain).terms)[Tag.Account]
+        request.account = await market.own_account(self._config, account)
         if request.type == "G":  # It stays in its book, and need not say again where that is.
             first = unpacked(self._records.request(order.number).message)
             where = [Tag.ExDestination, Tag.SecurityExchange, Tag.Currency]
@@ -217,7 +241,8 @@ class Rounds:
 
     async def _submit(self, signed: Sequence[Request]) -> None:
         market = self._market
-        outcomes = await market.client.submit_and_wait([each.signed for each in signed], timeout_s=_PATIENCE_S)
+        transactions = [Kept(each.transaction_id, each.signed) for each in signed]
+        outcomes = await market.client.submit_kept(transactions, timeout_s=_PATIENCE_S)
         if any(outcome.code == Reason.IDENTIFIER_USED for outcome in outcomes):
             await self._wait_for_streams()
         instructions = {

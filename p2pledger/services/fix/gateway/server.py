@@ -33,6 +33,7 @@ from p2pledger.services.fix.gateway.following import Follower, followed_accounts
 from p2pledger.services.fix.gateway.intake import Intake
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.rounds import MAX_ROUND, Rounds
+from p2pledger.services.fix.gateway.rows import Rows
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.store import Store
@@ -57,7 +58,8 @@ async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK
     async with AsyncExitStack() as resources:
         store = resources.enter_context(Store(config.store))
         listeners = [await resources.enter_async_context(each) for each in await listen(config.host, config.port)]
-        tenants = [Tenant(each, store) for each in config.tenants]
+        rows = Rows(store)
+        tenants = [Tenant(each, rows) for each in config.tenants]
         for tenant in tenants:
             intake = Intake(tenant)
             tenant.sessions = {name: Session(each.settings, store, intake) for name, each in tenant.configs.items()}

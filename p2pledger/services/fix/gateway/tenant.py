@@ -9,20 +9,20 @@ import trio
 
 from p2pledger.services.fix.gateway.config import TenantConfig
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, wire_text
-from p2pledger.services.fix.gateway.records import Order, Records, Request, State, packed, unpacked
+from p2pledger.services.fix.gateway.records import Records, packed, unpacked
 from p2pledger.services.fix.gateway.reports import CANCELED, REJECTED, pending, rejection
+from p2pledger.services.fix.gateway.rows import Order, Request, Rows, State
 from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.settings import Clock
-from p2pledger.services.fix.store import Store
 
 
 class Tenant:
     """All methods that write need a transaction of the store."""
 
-    def __init__(self, config: TenantConfig, store: Store) -> None:
-        self.config, self.store, self.clock = config, store, Clock()
-        self.records = Records(store, config.comp_id)
+    def __init__(self, config: TenantConfig, rows: Rows) -> None:
+        self.config, self.store, self.clock = config, rows.store, Clock()
+        self.records = Records(rows, config.comp_id)
         self.configs = {each.settings.name: each for each in config.sessions}
         self.sessions: dict[str, Session] = {}
         self._changed: defaultdict[str, trio.Event] = defaultdict(trio.Event)

@@ -5,7 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.api.client import Client
+from p2pledger.client.api.client import Client, Submission
+from p2pledger.engine.rpc.send_window import MIN_WINDOW
+from p2pledger.primitives.reasons import Reason
 from p2pledger.services.fix.gateway import intake
 from tests.services.fix.gateway.market import CASH, VENUE, session
 
@@ -15,7 +17,7 @@ pytestmark = pytest.mark.slow
 @contextmanager
 def reversed_round(monkeypatch):
     """The first round of several transactions is executed backwards, each in its own block."""
-    submit = Client.submit_and_wait
+    submit = Client.submit_kept
 
     async def backwards(client, transactions, **more):
         if len(transactions) == 1:
@@ -23,9 +25,9 @@ def reversed_round(monkeypatch):
         monkeypatch.undo()
         return [(await submit(client, [each], **more))[0] for each in reversed(transactions)][::-1]
 
-    monkeypatch.setattr(Client, "submit_and_wait", backwards)
+    monkeypatch.setattr(Client, "submit_kept", backwards)
     yield
-    assert Client.submit_and_wait is submit, "no round had several transactions"
+    assert Client.submit_kept is submit, "no round had several transactions"
 
 
 async def test_a_change_that_overtakes_its_order_is_signed_again(site, monkeypatch):
@@ -70,16 +72,37 @@ async def test_a_transaction_that_expired_is_signed_again(site, monkeypatch):
 
 async def test_a_full_queue_pauses_the_connection(site, monkeypatch):
     monkeypatch.setattr(intake, "MAX_WAITING", 10)
-    submit, sizes = Client.submit_and_wait, []
+    submit, sizes = Client.submit_kept, []
 
     async def counting(client, transactions, **more):
         sizes.append(len(transactions))
         return await submit(client, transactions, **more)
 
-    monkeypatch.setattr(Client, "submit_and_wait", counting)
+    monkeypatch.setattr(Client, "submit_kept", counting)
     async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
         for number in range(200):
             one.order(f"N{number}", "sell", 1, "15")
         for number in range(200):
             await one.report(f"N{number}", "0", "0", 0, 1)
     assert 10 < max(sizes) < 10 + 64, "a connection is read in batches of 64"
+
+
+async def test_a_busy_node_pauses_the_connection_and_gets_few_repeats(site, monkeypatch):
+    monkeypatch.setattr(intake, "MAX_WAITING", 100)
+    submit, refused, take, taken = Client.submit, [], intake.Intake.on_message, []
+
+    async def busy(client, transactions):
+        if len(refused) == 6:
+            return await submit(client, transactions)
+        refused.append((len(transactions), len(taken)))
+        return Submission((Reason.BUSY,) * len(transactions), 20)
+
+    monkeypatch.setattr(Client, "submit", busy)
+    monkeypatch.setattr(intake.Intake, "on_message", lambda *arguments: (taken.append(1), take(*arguments)))
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        for number in range(400):
+            one.order(f"N{number}", "sell", 1, "15")
+        for number in range(400):
+            await one.report(f"N{number}", "0", "0", 0, 1)
+    assert max(size for size, _ in refused[1:]) <= MIN_WINDOW
+    assert 100 <= refused[-1][1] < 100 + 64
