@@ -14,6 +14,7 @@ import schemathesis
 
 from p2pledger.client.programs.compiler import template
 from p2pledger.primitives.codec import encode
+from p2pledger.services.web import freshness
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import Web, bearer, keypair
 from tests.services.web.market import BOND, CASH
@@ -83,7 +84,8 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
 
 
 @pytest.mark.slow
-def test_generated_requests_meet_no_fault(cluster: Cluster, web: Web, tmp_path: Path) -> None:
+def test_generated_requests_meet_no_fault(cluster: Cluster, web: Web, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(freshness, "REACH_WITHIN_S", 0.01)  # Most generated values of Min-Height are never reached.
     examples = os.environ.get("P2PLEDGER_HTTP_EXAMPLES")
     # With real names in the paths, what is generated for the other parameters gets past the 404.
     real = {"path.who": "broker-1", "path.asset": BOND}
