@@ -53,6 +53,7 @@ class Answers:
         self.shelf, self.desk, self.live, self._tray = shelf, desk, live, tray
         self.limiter = trio.CapacityLimiter(at_once)
         self._admitted_until_s: dict[Token | None, float] = {}
+        self._checks: dict[Token | None, trio.Event] = {}
 
     async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Return a resource at the requested height."""
@@ -101,20 +102,20 @@ class Answers:
 
     async def _admit(self, reader: _Reader, token: Token | None) -> None:
         """InvalidInput ``no_member``. Only a key that the index does not know yet has to wait for it."""
+        if token in self._checks:  # Concurrent requests share a check that succeeds.
+            await self._checks[token].wait()
         if (now_s := trio.current_time()) < self._admitted_until_s.get(token, now_s):
             return
-        if token in self._admitted_until_s:  # Concurrent requests do not repeat the check.
-            self._admitted_until_s[token] = now_s + _ADMITTED_S
-        elif len(self._admitted_until_s) >= _MAX_ADMITTED:
-            self._admitted_until_s.clear()
+        checked = self._checks.setdefault(token, trio.Event())
         try:
-            try:
-                await reader.look_now(lambda look: None)
-            except InvalidInput:
-                await reader.look(lambda look: None)
-        except BaseException:
-            self._admitted_until_s.pop(token, None)
-            raise
+            await reader.look_now(lambda look: None)
+        except InvalidInput:
+            await reader.look(lambda look: None)
+        finally:
+            if not checked.is_set():
+                self._checks.pop(token).set()
+        if len(self._admitted_until_s) >= _MAX_ADMITTED:
+            self._admitted_until_s.clear()
         self._admitted_until_s[token] = now_s + _ADMITTED_S
 
 
@@ -146,8 +147,8 @@ class _Reader:
         if self._is_first:
             self._is_first = False
             request.state.stale = _mark_of(request) or await answers.live.mark()
-            if not self._at:  # ``height_of`` waits if it needs to.
-                self.reach(await answers.desk.answered_height())
+            answered = await answers.desk.answered_height()  # The node's files may not have that block yet.
+            self.reach(min(answered, int(self._at)) if re.fullmatch("[0-9]{1,20}", self._at) else answered)
         height, self._min_height = self._min_height, 0
         if _mark_of(request) is not None:
             return await self.look_now(do)

@@ -53,7 +53,7 @@ class Watch:
 
     async def reach(self, height: int, seen: int) -> int:
         """Wait a few seconds at most for the index, which has at least the height ``seen``. Return its height."""
-        self._height = seen
+        self._height = seen if self._next_block is None else max(seen, self._height)  # A restore lowers it.
         with trio.move_on_after(REACH_WITHIN_S):
             while self._height < height:
                 if self._next_block is not None:

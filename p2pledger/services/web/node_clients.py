@@ -22,6 +22,12 @@ class Relay(Client):
     def is_connected(self) -> bool:
         return self._session.ending is None
 
+    def _end(self) -> None:
+        """Forget the session's outcomes: the node may return from a snapshot that lacks them. It reports a repeat."""
+        super()._end()
+        self._take(set(), {})
+        self._outcomes.clear()
+
     async def relay(self, transactions: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
         """Like ``submit_and_wait``, but return the outcomes that are known by then, by identifier."""
         found: dict[bytes, Outcome] = {}

@@ -40,6 +40,8 @@ _INDEX_WAIT_MS: Final = 500
 MAX_WAITING: Final = 4_096
 MAX_WAITING_BYTES: Final = 32 * 2**20
 """Of the transactions that wait in this process for their outcomes."""
+_URGENT_RESERVE: Final = 64
+_RESERVE_BYTES_EACH: Final = 16_384
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,10 +147,15 @@ class Desk:
             return self._health
 
     @contextmanager
-    def room_for(self, transactions: Sequence[bytes]) -> Iterator[None]:
-        """Count transactions as waiting. Problematic ``busy`` if too many wait already."""
-        count, size_bytes = len(transactions), sum(map(len, transactions))
-        if self._waiting + count > MAX_WAITING or self._waiting_bytes + size_bytes > MAX_WAITING_BYTES:
+    def room_for(self, transactions: Sequence[Kept]) -> Iterator[None]:
+        """Count transactions as waiting. Problematic ``busy`` if too many wait already.
+
+        Urgent ones have a reserve, so that queued trades do not keep a vote from the node.
+        """
+        count, size_bytes = len(transactions), sum(len(each.signed) for each in transactions)
+        reserve = _URGENT_RESERVE if all(each.is_urgent for each in transactions) else 0
+        is_full = self._waiting + count > MAX_WAITING + reserve
+        if is_full or self._waiting_bytes + size_bytes > MAX_WAITING_BYTES + reserve * _RESERVE_BYTES_EACH:
             hint = "Nothing was submitted. Send the same request again in a second"
             raise Problematic("too many transactions wait for the node", hint=hint, code="busy")
         self._waiting, self._waiting_bytes = self._waiting + count, self._waiting_bytes + size_bytes

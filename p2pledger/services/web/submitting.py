@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import time
 from base64 import b64decode
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Annotated, Final
 
 from p2pledger import core
@@ -78,7 +79,7 @@ async def submit_many(errand: Errand, seconds: Seconds = 30) -> OutcomeList:
     """Submit up to 1,000 independent signed transactions, and wait up to ``seconds`` for the finality of all. They may
     execute in any order. If one is malformed, none is submitted."""
     answer = OutcomeList(await _outcomes(errand, _listed(errand.body), seconds, is_list=True))
-    await _write(errand, answer, answer.lines)
+    await _write(errand, answer.lines, OutcomeList)
     return answer
 
 
@@ -99,7 +100,7 @@ async def simulate(errand: Errand) -> OutcomeAnswer:
 async def delivered(errand: Errand, data: bytes, seconds: int) -> OutcomeAnswer:
     """Submit a signed transaction, and return its outcome within ``seconds``."""
     [answer] = await _outcomes(errand, [data], seconds)
-    await _write(errand, answer, [answer])
+    await _write(errand, (answer,), itemgetter(0))
     return answer
 
 
@@ -107,8 +108,9 @@ async def _outcomes(
     errand: Errand, transactions: Sequence[bytes], seconds: int, *, is_list: bool = False
 ) -> tuple[OutcomeAnswer, ...]:
     begun_s = time.monotonic()
-    with errand.desk.room_for(transactions):
-        given = _identified(transactions, errand.desk.genesis, is_list=is_list)
+    given = _identified(transactions, errand.desk.genesis, is_list=is_list)
+    _require_equal_copies(given)
+    with errand.desk.room_for(given):
         found = await errand.desk.deliver(given, seconds + _MIN_WAIT_S)
     took_s = round(time.monotonic() - begun_s, 4)
     lines = tuple(
@@ -125,16 +127,30 @@ async def _outcomes(
     return lines
 
 
-async def _write(errand: Errand, answer: OutcomeAnswer | OutcomeList, lines: Sequence[OutcomeAnswer]) -> None:
-    """Write the response without the index, unless it names accounts or has to say whether the node is current."""
-    if any(line.short for line in lines):
-        return
-    if any(line.state == "pending" for line in lines):
+async def _write(
+    errand: Errand, lines: tuple[OutcomeAnswer, ...], response: Callable[[tuple[OutcomeAnswer, ...]], object]
+) -> None:
+    """Write the response without the index, unless it names accounts or has to say whether the node is current.
+
+    The transactions are submitted by now, so a failed read must not look like a refusal of the request.
+    """
+    height = max(line.height for line in lines)
+    if not height or any(line.short or line.state == "pending" for line in lines):
         with suppress(P2PLedgerError):
-            await errand.answer(lambda look: answer)
+            await errand.answer(lambda look: response(lines))
             return
-    if (height := max(line.height for line in lines)) and (block := await errand.desk.final_block(height)):
-        errand.write(answer, block)
+        lines = tuple([replace(line, short=()) for line in lines])
+    if block := await errand.desk.final_block(height):
+        errand.write(response(lines), block)
+
+
+def _require_equal_copies(given: Sequence[Kept]) -> None:
+    """Outcomes are by identifier, which omits the signatures. So two different copies cannot each get their own."""
+    first: dict[bytes, bytes] = {}
+    for number, each in enumerate(given):
+        if first.setdefault(each.id, each.signed) != each.signed:
+            what, hint = "an item repeats an earlier one with other signatures", "Send only the fully signed copy"
+            raise InvalidInput(what, where=f"transactions[{number}]", hint=hint, code="malformed")
 
 
 def _listed(body: bytes) -> list[bytes]:

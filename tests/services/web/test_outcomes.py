@@ -15,17 +15,21 @@ from urllib.request import urlopen
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from p2pledger.client.api import ledger_base
 from p2pledger.client.api.client import Client, Submission
 from p2pledger.client.api.drafts import Draft
 from p2pledger.cluster.index_folder import folder_of
+from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from p2pledger.services.web import freshness, node_session
+from p2pledger.services.web import answers, freshness, node_session
 from p2pledger.services.web.guard import Reach
+from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.submitting import MAX_TRANSACTIONS
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CNY, Web, bearer, keypair, served, served_apart
@@ -233,3 +237,103 @@ def test_a_draft_pays_the_present_owner_of_a_name_without_reading_all_parties(
     ledger.market.register_party(party=first, name="Erin Senior", **terms).check()
     ledger.market.register_party(party=second, name="Erin", **terms).check()
     assert paid() == second
+
+
+def test_a_transaction_that_a_restore_removed_is_executed_again() -> None:
+    with Cluster(4, seed=7, processes=False, index=True) as cluster, served_apart(cluster.directory) as web:
+        opened, before = cluster.snapshot(), float(cash(web))
+        sent = payments(cluster, 8, "1.00")
+        removed = [web.post("transactions", data) for data in sent][-1]
+        cluster.restore(opened)
+        web.reach(0)
+        caught_up(web)
+        done = web.post("transactions", sent[-1])
+        assert (done["code"], done["height"] < removed["height"]) == ("ok", True)
+        assert "stale" not in web.get(f"transactions/{done['id']}")
+        assert round(before - float(cash(web)), 2) == 1
+
+
+def test_a_repeat_after_a_restart_of_the_node_gets_the_first_outcome() -> None:
+    with Cluster(1, seed=7, processes=False, index=True) as cluster, served_apart(cluster.directory) as web:
+        sent = listed([*payments(cluster, 1), *payments(cluster, 1, "99000000.00")])
+        first = web.post("submissions", sent)["lines"]
+        cluster.restore(cluster.snapshot())
+        web.reach(0)
+        caught_up(web)
+        again = web.post("submissions", sent)["lines"]
+        assert [{**line, "seconds": 0} for line in again] == [{**line, "seconds": 0} for line in first]
+
+
+def test_a_read_at_a_date_time_or_height_shows_an_outcome_that_is_not_on_disk_yet(
+    cluster: Cluster, web: Web, monkeypatch
+) -> None:
+    monkeypatch.setattr(Finals, "newest_durable", lambda finals: 0)  # A node stores a final block after reporting it.
+    tomorrow = (datetime.now(UTC) + timedelta(days=1)).date()
+    for at in (tomorrow, f"{tomorrow}T00:00:00Z", "{}") * 2:
+        height = web.post("transactions", *payments(cluster, 1))["height"]
+        assert web.get(f"status?at={str(at).format(height)}")["at"]["height"] >= height
+
+
+def test_a_list_with_differently_signed_copies_of_a_transaction_is_refused(cluster: Cluster, web: Web) -> None:
+    good, other = payments(cluster, 2)
+    problem = web.post("submissions", listed([other, good, good[:-64] + other[-64:]]), status=400)
+    assert (problem["code"], "transactions[2]" in problem["detail"]) == ("malformed", True)
+
+
+def test_a_submitted_transaction_gets_its_outcome_although_reads_are_refused(
+    cluster: Cluster, web: Web, monkeypatch
+) -> None:
+    good, forged = payments(cluster, 2)
+    monkeypatch.setattr(answers, "_MAX_WAITING", 0)
+    assert web.post("transactions", forged[:-64] + good[-64:])["code"] == "bad_signature"
+    assert web.post("transactions", *payments(cluster, 1, "99000000.00"))["code"] == "insufficient_free"
+
+    async def busy(client: Client, transactions) -> Submission:
+        await trio.lowlevel.checkpoint()
+        return Submission((Reason.BUSY,) * len(transactions), 50)
+
+    monkeypatch.setattr(Client, "submit", busy)
+    assert web.post("transactions?seconds=0", good)["state"] == "pending"
+
+
+def test_governance_passes_when_too_many_trades_wait(cluster: Cluster, web: Web, monkeypatch) -> None:
+    draft = cluster.ledger("CCDC").draft("cast_vote", by="CCDC", proposal="ab" * 32, ranking=[1])
+    vote = draft.sign(keypair(cluster, "CCDC")).signed
+    monkeypatch.setattr(node_session, "MAX_WAITING", 0)
+    assert web.post("transactions", *payments(cluster, 1), status=503)["code"] == "busy"
+    assert web.post("transactions", vote)["state"] == "final"
+
+
+class IdleIndex:
+    """A session whose index stays at height 7."""
+
+    async def index_height_after(self, height: int) -> int:
+        await trio.sleep(0.5 if height >= 7 else 0)
+        return 7
+
+
+@pytest.mark.parametrize("seen", [0, 6])
+def test_a_request_for_a_distant_height_delays_no_other(seen: int) -> None:
+    async def run() -> None:
+        watch = freshness.Watch(None, IdleIndex())
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch.reach, 10**17, 7)
+            await trio.sleep(0.125)
+            assert (await watch.reach(7, seen), trio.current_time()) == (7, 0.125)
+
+    trio.run(run, clock=MockClock(autojump_threshold=0))
+
+
+def test_an_old_check_does_not_admit_concurrent_requests_of_an_expelled_member(cluster: Cluster, monkeypatch) -> None:
+    def expelled(*arguments, **named) -> None:
+        time.sleep(0.1)  # The other requests arrive meanwhile.
+        raise InvalidInput("only members of the network may read here", code="no_member")
+
+    first, *later = payments(cluster, 4)
+    with served(folder_of(cluster.directory), reach=Reach(members_only=True)) as web, ThreadPoolExecutor(3) as threads:
+        token = bearer(web, keypair(cluster, "broker-1"))
+        web.post("transactions", first, **token)
+        monkeypatch.setattr(Shelf, "look", expelled)
+        time.sleep(1.01)
+        problems = threads.map(lambda data: web.post("transactions", data, status=401, **token), later)
+        assert [problem["code"] for problem in problems] == ["no_member"] * 3
