@@ -48,9 +48,18 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
-from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, simple_marks
+from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, SIMPLE_DEALINGS, simple_marks
 from p2pledger.primitives.codec import decode, encode
-from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Instruct, Leg, LockInstruction, Origin, Settle
+from p2pledger.primitives.market.instructions import (
+    MOST_LEGS,
+    AddLegs,
+    AuthoriseVenue,
+    Instruct,
+    Leg,
+    LockInstruction,
+    Origin,
+    Settle,
+)
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
@@ -180,8 +189,12 @@ def full_block(world: World, template: bytes, *, is_copied: bool = False) -> lis
     salt = world.salt.to_bytes(16, "big")
     signed = [template.replace(salt, (2**99 + (0 if is_copied else at)).to_bytes(16, "big")) for at in range(count)]
     signed = [each.replace(SALT_MARK, next(_SALTS).to_bytes(len(SALT_MARK), "big")) for each in signed]
-    size = max(1, min(count // 4, 250_000 // len(template)))
-    pieces = zip(range(0, count, size), cycle(MAKERS))
+    return batches_of(world, signed)
+
+
+def batches_of(world: World, signed: Sequence[bytes]) -> list[core.Columns]:
+    size, network_id = max(1, min(len(signed) // 4, 250_000 // len(signed[0]))), world.spec.network_id
+    pieces = zip(range(0, len(signed), size), cycle(MAKERS))
     return [core.scan_batch(batch(world, maker, signed[at : at + size]), network_id, LIMITS) for at, maker in pieces]
 
 
@@ -264,6 +277,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
         "csdc",
         "issuer",
     )
+    world.do([AuthoriseVenue(each, SSE, True) for each in (ALICE, CAROL)], "alice", "carol")
     for holder, asset in (BOB, CASH), (ALICE, PERMISSIONED):
         world.do(
             by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1), "regulator", "court"
@@ -311,6 +325,25 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     }
     for what, operations in cases.items():
         yield what, full_block(world, template_of(world, operations))
+    for legs, together in (4, 1), (16, 1), (16, 64):
+        trades = [
+            replace(sale("sse", legs, 1), salt=next(_SALTS).to_bytes(16, "big"), settle_day=day)
+            for _ in range(5_000 if legs == 4 else 256)
+        ]
+        yield (
+            f"settlements of {legs} legs" + f", {together} at once" * (together > 1),
+            settlements(world, trades, together),
+        )
+
+
+def settlements(world: World, trades: Sequence[Instruct], together: int) -> list[core.Columns]:
+    """Enter a venue's trades, and return the block that settles them."""
+    entries = [world.signed(trades[at : at + 32], "sse") for at in range(0, len(trades), 32)]
+    for at in range(0, len(entries), 32):
+        assert all(receipt.succeeded for receipt in world.block(*entries[at : at + 32]))
+    settles = [Settle(each.id, SSE) for each in trades]
+    signed = [world.signed(settles[at : at + together], "sse") for at in range(0, len(settles), together)]
+    return batches_of(world, signed[: block_limits(world.version).work // (2 + together * SIMPLE_DEALINGS["settle"])])
 
 
 def worst_in_stop(world: World) -> Iterator[tuple[str, list[core.Columns]]]:

@@ -20,8 +20,8 @@ OBJECT_TAG = b"p2pl.ob1"
 PLAIN = frozenset({1, 2, 3})
 """Transfer, lock and release."""
 SIMPLE_OPERATIONS = 64
-SIMPLE_GROUPS = (PLAIN | {34, 74}, frozenset({50, 52, 165, 166}))
-"""Movements, with allocate and cross; and instruct, affirm, and enter and cancel a trading order."""
+SIMPLE_GROUPS = (PLAIN | {34, 74}, frozenset({50, 52, 56, 165, 166}))
+"""Movements, with allocate and cross; and instruct, affirm, settle, and enter and cancel a trading order."""
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})

@@ -216,7 +216,8 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     if (schema != SCHEMAS[number] && number != TAKE_OFFER) /* of the others, the bulk path reads the first schema only */
         row->plain = row->bulk = row->groups = *only_dealings = 0;
     row->plain &= number <= RELEASE;
-    if (number == INSTRUCT || number == AFFIRM || number == ENTER_TRADING_ORDER || number == CANCEL_TRADING_ORDER)
+    if (number == INSTRUCT || number == AFFIRM || number == SETTLE || number == ENTER_TRADING_ORDER ||
+        number == CANCEL_TRADING_ORDER)
         row->groups &= P2L_SIMPLE_DEALINGS;
     else
         row->groups &= number <= RELEASE || number == ALLOCATE || number == CROSS ? P2L_SIMPLE_MOVEMENTS : 0;

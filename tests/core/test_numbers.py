@@ -47,6 +47,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
+from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
 from p2pledger.market.reading.indexes import PAGE_BYTES, SUBJECT_BYTES, IndexCount, IndexPage
@@ -176,6 +177,7 @@ def rendered() -> str:
     }
     effort = {
         "MAX_EFFORT_MATCHES": MAX_EFFORT // MATCH_WORK,
+        "USUAL_SETTLED_LEGS": USUAL_SETTLED_LEGS,
         "FREE_SEARCH_STEPS": FREE_SEARCH_STEPS,
         "USUAL_TOLERANCE_BITS": USUAL_TOLERANCE_BITS,
     }

@@ -61,7 +61,7 @@ class Effort:
     """What the rules report about the cost of the current transaction, for its surcharge (``surcharges.py``).
 
     ``is_counted`` only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where the
-    compiled core leaves a simple transaction to Python. ``work`` is that of its matches and long searches.
+    compiled core leaves a simple transaction to Python. ``work`` is that of its matches, legs and searches.
     """
 
     is_counted: bool = False

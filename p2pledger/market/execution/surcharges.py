@@ -51,7 +51,7 @@ from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.chain.transactions import Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MAX_EFFORT, is_simple, surcharge_of
-from p2pledger.primitives.market.instructions import Affirm, Instruct
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Settle
 from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
@@ -70,7 +70,7 @@ FREE_TRADING_REFUSALS: Final = (
 """Of an operation that enters or cancels a trading order."""
 
 _TRADING: Final = (EnterTradingOrder, CancelTradingOrder)
-_DEALINGS: Final = (Instruct, Affirm, *_TRADING)
+_DEALINGS: Final = (Instruct, Affirm, Settle, *_TRADING)
 _OPEN: Final = 1
 _SPENT: Final = 2
 
@@ -105,7 +105,7 @@ def _of_operation(books: Books, place: BlockContext, operation: Operation) -> Gu
             found = max(
                 _of_holdings(books, place, each, operation.account) for each in (operation.asset, operation.target)
             )
-        case Instruct() | EnterTradingOrder() | CancelTradingOrder():
+        case Instruct() | Settle() | EnterTradingOrder() | CancelTradingOrder():
             found = _of_accounts(place, account_flags(books, operation.by))
         case Affirm():
             found = _of_accounts(place, account_flags(books, operation.account))

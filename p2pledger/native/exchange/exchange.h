@@ -26,8 +26,7 @@ struct p2l_exchange {
     struct p2l_dealings *dealings;
     uint64_t matches_left; /* of the block's MatchBudget */
     uint64_t effort_left;  /* the matches that the transaction at hand may make without a surcharge */
-    int is_simple;         /* then its included matches count as effort too */
-    int has_begun_work;    /* it has made a book uncross */
+    int has_begun_work;    /* that transaction has made a book uncross */
     struct p2l_listing seen[P2L_LISTINGS_SEEN];
 };
 

@@ -250,7 +250,7 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
         if (!p2l_book_load(book, best.id, &resting))
             return P2L_UNDECIDED;
         cost = count < TRADING_INCLUDED_MATCHES ? 0 : match_cost(book, order, &resting);
-        effort = cost != 0 ? cost : (uint64_t)exchange->is_simple;
+        effort = cost != 0 ? cost : (uint64_t)exchange->dealings->is_surchargeable; /* then included matches count too */
         if (count < TRADING_MAX_MATCHES && exchange->effort_left < effort)
             return P2L_UNDECIDED;
         if (count == TRADING_MAX_MATCHES || exchange->matches_left < cost)

@@ -198,6 +198,7 @@ enum {
 /* The effort that bears no surcharge. */
 enum {
     MAX_EFFORT_MATCHES = 128,
+    USUAL_SETTLED_LEGS = 4,
     FREE_SEARCH_STEPS = 64,
     USUAL_TOLERANCE_BITS = 59,
 };

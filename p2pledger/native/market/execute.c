@@ -774,9 +774,9 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     p2l_rule_clear(rule);
     execution->dealings.has_pool_leg = 0;
     exchange->has_begun_work = 0;
-    exchange->is_simple = guarding == RULED;
+    execution->dealings.is_surchargeable = execution->dealings.has_surcharges && guarding == RULED;
     /* A transaction that is not simple bears a surcharge for any further match. */
-    exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : exchange->is_simple ? MAX_EFFORT_MATCHES : 0;
+    exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : guarding == RULED ? MAX_EFFORT_MATCHES : 0;
     for (i = 0; i < row->operation_count; i++) {
         if (row->call)
             reason = p2l_call_run(&execution->dealings, execution->calls, call, step->replay_key) ? P2L_REASON_OK : UNDECIDED;

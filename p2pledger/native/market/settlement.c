@@ -183,7 +183,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
         return 0;
     if (operation == 0 && (calendar->netting != NETTING_GROSS || p2l_is_due_on_closed_day(calendar, &row)))
         return 0; /* what falls due in a market that nets belongs to a cycle */
-    leg_count = p2l_legs_of(state, id, legs, P2L_LEGS_MAX);
+    leg_count = p2l_legs_of(state, id, legs, dealings->is_surchargeable ? USUAL_SETTLED_LEGS : P2L_LEGS_MAX);
     gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;
     makers[0] = row.by;
     makers[1] = row.has_pair ? follower.by : row.by;

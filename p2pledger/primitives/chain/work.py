@@ -4,9 +4,9 @@ One unit is a microsecond of the machine on which benchmarks/bench_work.py measu
 its rule in Python. A *simple* transaction is charged what the core takes. If the state makes it expensive, execution
 adds a surcharge (``market/execution/surcharges.py``). It has at most 64 operations, all from one of these groups:
 
-    transfer, lock, release                                        from rules version 5 on
-    these, allocate, cross                                         from rules version 6 on
-    instruct, affirm, enter_trading_order, cancel_trading_order    from rules version 6 on
+    transfer, lock, release                                                from rules version 5 on
+    these, allocate, cross                                                 from rules version 6 on
+    instruct, affirm, settle, enter_trading_order, cancel_trading_order    from rules version 6 on
 
 The numbers are part of the rules. Changing one takes a gate and an entry in the operation's ``revised_work``.
 """
@@ -43,17 +43,19 @@ PERMISSION_WORK: Final = 2
 """The surcharge for weighing one of the ledger's permissions against one operation."""
 MATCH_WORK: Final = 1_000
 """The surcharge for one match in Python. An order that is not simple has paid for its first two."""
+LEG_WORK: Final = 1_000
+"""The surcharge for one leg of a settlement with unusually many."""
 SEARCH_STEP_WORK: Final = 25
 """The surcharge for one step of a long search for an instruction's counterpart."""
 MAX_EFFORT: Final = 128 * MATCH_WORK
-"""Of these two in one transaction. It bounds the surcharge that exceeds a block's budget."""
+"""Of these three in one transaction. It bounds the surcharge that exceeds a block's budget."""
 
 _PLAIN: Final = frozenset({"transfer", "lock", "release"})
 SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
     {**dict.fromkeys(sorted(_PLAIN), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}
 )
 SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
-    {"instruct": 100, "affirm": 100, "enter_trading_order": 100, "cancel_trading_order": 25}
+    {"instruct": 100, "affirm": 100, "settle": 100, "enter_trading_order": 100, "cancel_trading_order": 25}
 )
 """The groups of rules version 6, with the work of each operation. Both scanners know them. The work covers the worst
 case that bears no surcharge, such as an order with two fills under holder rules and 256 permissions."""
@@ -106,7 +108,7 @@ def surcharge_of(operations: Sequence[Operation], permissions: int, size_bytes: 
 
 
 def _declared_work() -> Mapping[str, tuple[int, int]]:
-    kinds = [kind for kind in all_operations().values() if kind.work != DEFAULT_WORK]
+    kinds = [kind for kind in all_operations().values() if _work_in(NEWEST_RULES, kind) != DEFAULT_WORK]
     return MappingProxyType({operation_name(kind): _work_in(NEWEST_RULES, kind) for kind in kinds})
 
 

@@ -10,8 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import IntEnum
+from types import MappingProxyType
 from typing import Annotated, ClassVar, Final
 
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
@@ -216,6 +218,7 @@ class Settle(Operation):
     rules_version: ClassVar[int] = 1
     article = _SETTLEMENT
     command = Command("instruction settle", "Settle all legs of an instruction now.")
+    revised_work = MappingProxyType({Gate.SIMPLE_DEALINGS: Work(12_000)})
     winds_down = True
 
     instruction: Reference

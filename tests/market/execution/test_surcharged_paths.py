@@ -28,7 +28,7 @@ from tests.market.exchange.flow import Flow, HugeFlow, TroubledFlow
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
 from tests.market.netting.house import NET
-from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt
+from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt, settle
 from tests.sizes import sized
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
@@ -101,14 +101,14 @@ def test_instructions_with_unusual_terms(seen):
     def draw():
         if entered and rng.random() < 0.3:
             earlier = rng.choice(entered[-9:])
-            return affirm(earlier, rng.choice(NAMES))
+            return rng.choice((affirm(earlier, rng.choice(NAMES)), settle(earlier.id, rng.choice(SIGNERS))))
         one, other = rng.sample(rng.choice([NAMES[:2], NAMES[:3], (*NAMES, "dave")]), 2)
         legs = dvp(*sorted((one, other)), 1, rng.randrange(900, 1_100))
         legs += [leg(one, other, CASH, rng.choice((1, U64_MAX)))] * rng.choice([0] * 9 + [1, 2, 14, 15, 20])
         by, origin = ("sse", Origin.VENUE) if rng.random() < 0.2 else (one, Origin.PARTY)
         terms = {
             "calendar": rng.choice(("", NET, NET, NET)),
-            "settle_day": TODAY + rng.choice((1, 1, 1, 2, -1)),
+            "settle_day": TODAY + rng.choice((0, 0, 1, 1, 2, -1)),
             "tolerance": rng.choice((0, 0, 2, 2**58, 2**59, U64_MAX, 2 ** rng.randrange(64))),
             "leg_count": rng.choice([None] * 19 + [30]),
             "reference": rng.choice(("", "", "a", "b")),

@@ -33,7 +33,7 @@ from tests.market.guarded_world import (
 from tests.market.market_world import BOND, CASH, LIMITS, OTHER_CASH, account
 from tests.market.mixture import Mixture, funded
 from tests.market.small_market import copy_into, key
-from tests.market.trading import affirm, dvp, instruct, leg, salt, settle, state
+from tests.market.trading import affirm, dvp, instruct, leg, lock, salt, settle, state
 from tests.sizes import sized
 
 PLAIN, ALLOWED = Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, RULED, 1)
@@ -89,10 +89,15 @@ def test_only_simple_transactions_of_version_5_are_cheap(implementation):
 def test_version_6_adds_two_groups_of_simple_operations(implementation):
     world, order, crossing = guarded_world(), bid("alice", 1, 1), Cross(ALICE, BOND, b"CCDC", 1, salt())
     trade, allocation = instruct("alice", dvp(), "bob"), Allocate(ALICE, b"", BOB, BOND, 1)
-    simple = [[order], [order, cancel(order), trade, affirm(trade, "bob")], [PLAIN, crossing, allocation], [order] * 64]
-    others = [[order] * 65, [order, PLAIN], [order, allocation], [settle(trade.id, "bob")]]
+    simple = [
+        [order],
+        [order, cancel(order), trade, affirm(trade, "bob"), settle(trade.id, "bob")],
+        [PLAIN, crossing, allocation],
+        [order] * 64,
+    ]
+    others = [[order] * 65, [order, PLAIN], [order, allocation], [lock(trade.id, "bob")]]
     columns, _ = implementation.scan_transactions(sent(world, *simple, *others), world.spec.network_id, LIMITS)
-    assert columns.work(costs_in(6))[:7] == [102, 327, 52, 6_402, 390_100, 6_800, 7_600]
+    assert columns.work(costs_in(6))[:7] == [102, 427, 52, 6_402, 390_100, 6_800, 7_600]
     assert columns.work(costs_in(5))[0] == 3_100
     for version, expected in (5, [False] * 8), (6, [True] * 4 + [False] * 4):
         assert columns.work(simple_marks(version)) == [is_simple(each, version) for each in simple + others] == expected
@@ -196,6 +201,14 @@ def test_further_matches_of_a_transaction_that_is_not_simple_spend_the_budget():
     orders = [[bid("bob", quantity, 100, time_in_force=TimeInForce.FOK)] for quantity in (9, 3, 2)]
     mixed = [world.signed([*each, Transfer(BOB, ALICE, CASH, 1)], "bob") for each in orders]
     assert run(world, ("csdc", mixed)) == ["ok", "block_full", "ok"]
+
+
+@pytest.mark.parametrize(("count", "title"), [(8, "ok"), (9, "not_permitted")])
+def test_a_simple_transaction_settles_at_most_128_legs_of_long_instructions(count, title):
+    world = exchange(240_000)
+    trades = [instruct("alice", [leg("alice", "bob", BOND, 1)] * 16) for _ in range(count)]
+    settling = [settle(each.id, "alice") for each in trades]
+    assert run(world, ("csdc", sent(world, trades, settling))) == ["ok", title]
 
 
 def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -13,7 +13,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
-from p2pledger.market.conditions.concerns import WATCHED_ASSET, asset_flags
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, same_party
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
@@ -35,7 +34,6 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
-    LegRow,
     Matched,
     Processing,
     Settlement,
@@ -53,9 +51,9 @@ from p2pledger.market.features.settlement.rows import (
     waiting_reason,
     with_due,
 )
+from p2pledger.market.features.settlement.unusual import has_unusual_legs
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_INCLUDED
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
     AddLegs,
@@ -63,7 +61,6 @@ from p2pledger.primitives.market.instructions import (
     AuthoriseVenue,
     Cancel,
     Instruct,
-    Leg,
     Origin,
     SetHold,
     terms_digest,
@@ -114,7 +111,7 @@ class InstructRule:
         day, today = operation.settle_day, calendar.day_of(place.time_ms)
         if place.effort.is_watching:
             is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
-            place.effort.is_unusual |= is_odd or _has_unusual_legs(books, operation.leg_count, operation.legs)
+            place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
         if day < today and _may_be_overdue(operation, calendar, place):
             day = calendar.business_day_from(today)
         if operation.settle_day < operation.trade_day or day < today:
@@ -143,12 +140,6 @@ class InstructRule:
             row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
         row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
         take_legs(books, place, identifier, row, operation.legs)
-
-
-def _has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:
-    """Return whether the legs of an instruction keep it from the core."""
-    is_large = not len(legs) == leg_count <= LEGS_INCLUDED
-    return is_large or any(asset_flags(books, asset) & WATCHED_ASSET for asset in {leg.asset for leg in legs})
 
 
 def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
@@ -218,7 +209,7 @@ class AffirmRule:
             raise Refused(Reason.BAD_LEGS)
         if place.effort.is_watching:
             is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms)
-            place.effort.is_unusual |= is_odd or _has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
+            place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
         if said.affirmed:
             return
         read_converting_assets(books, identifier)

@@ -80,6 +80,7 @@ from p2pledger.market.features.settlement.rows import (
     with_due,
 )
 from p2pledger.market.features.settlement.transformation import with_redemptions
+from p2pledger.market.features.settlement.unusual import charge_legs, is_unusual_settlement
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind
@@ -378,6 +379,9 @@ class SettleRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
+        if place.effort.is_watching:
+            place.effort.is_unusual = is_unusual_settlement(books, identifier, row)
+        charge_legs(place.effort, row)
         settle_instruction(books, place, identifier, row, operation.code)
 
 

@@ -289,6 +289,7 @@ def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: 
             position.write(books, _freed(commitment, use.committed))
             _put_use(books, identifier, index, replace(use, committed=0))
             there = min(use.committed, position.units(books, commitment))
+            place.effort.is_unusual |= there < use.committed
             position.give_back(books, place, commitment, there, operation)
 
 
