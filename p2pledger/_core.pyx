@@ -2428,6 +2428,9 @@ def run_program(host, environment, message, releases_gil=False):
     return run.result
 
 
+include "_history.pxi"
+
+
 def _fail_allocations_after(int64_t count):
     """For tests only: lets every allocation of the C core after the next `count` fail; a negative count ends it."""
     p2l_allocations_fail_after(count)

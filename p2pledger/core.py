@@ -31,11 +31,16 @@ from p2pledger._reference import (
 from p2pledger._reference.evm import opcodes, trace_program
 from p2pledger._reference.evm import values as evm
 from p2pledger._reference.proofs import range_statement
+from p2pledger._reference.records import ALL_VERSIONS, CURRENT_ROWS, NEWEST_VERSIONS, POSTING, pack_record
 from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, ProofKind
 from p2pledger._reference.verify import verify_columns_by
 
 __all__ = [
+    "ALL_VERSIONS",
+    "CURRENT_ROWS",
     "GROUP_ORDER",
+    "NEWEST_VERSIONS",
+    "POSTING",
     "PROOF_DOMAIN",
     "Branch",
     "BranchInUse",
@@ -50,26 +55,38 @@ __all__ = [
     "Verdict",
     "Version",
     "batch_digest",
+    "block_events",
+    "changed_records",
     "compiled",
     "compiler",
+    "compress_pages",
+    "count_records",
     "decode_value",
     "description",
     "empty_state",
     "encode_batch",
     "encode_value",
     "evm",
+    "expand_page",
+    "filter_add",
+    "filter_has",
+    "find_record",
     "has_shape",
     "keccak256",
     "level",
     "levels",
+    "merge_records",
     "merkle_proof",
     "merkle_root",
     "merkle_verify",
     "merkle_verify_hash",
     "opcodes",
+    "pack_record",
+    "posting_records",
     "pow_search",
     "prove_inner_product",
     "range_statement",
+    "read_records",
     "receipts",
     "receipts_root",
     "ristretto_from_edwards",
@@ -86,7 +103,10 @@ __all__ = [
     "set_level",
     "sha256_many",
     "sha512_many",
+    "sort_places",
+    "split_records",
     "state_verify",
+    "subtree_records",
     "trace_program",
     "validate",
     "verify_all",
@@ -152,21 +172,32 @@ if TYPE_CHECKING:
         Transcript,
         Version,
         batch_digest,
+        block_events,
+        changed_records,
         compiler,
+        compress_pages,
+        count_records,
         decode_value,
         empty_state,
         encode_batch,
         encode_value,
+        expand_page,
+        filter_add,
+        filter_has,
+        find_record,
         has_shape,
         keccak256,
         level,
         levels,
+        merge_records,
         merkle_proof,
         merkle_root,
         merkle_verify,
         merkle_verify_hash,
+        posting_records,
         pow_search,
         prove_inner_product,
+        read_records,
         receipts,
         receipts_root,
         ristretto_from_edwards,
@@ -183,7 +214,10 @@ if TYPE_CHECKING:
         set_level,
         sha256_many,
         sha512_many,
+        sort_places,
+        split_records,
         state_verify,
+        subtree_records,
         validate,
         verify_all,
         verify_batch,
@@ -214,21 +248,32 @@ else:
     Transcript = _chosen.Transcript
     Version = _chosen.Version
     batch_digest = _chosen.batch_digest
+    block_events = _chosen.block_events
+    changed_records = _chosen.changed_records
     compiler = _chosen.compiler
+    compress_pages = _chosen.compress_pages
+    count_records = _chosen.count_records
     decode_value = _chosen.decode_value
     empty_state = _chosen.empty_state
     encode_batch = _chosen.encode_batch
     encode_value = _chosen.encode_value
+    expand_page = _chosen.expand_page
+    filter_add = _chosen.filter_add
+    filter_has = _chosen.filter_has
+    find_record = _chosen.find_record
     has_shape = _chosen.has_shape
     keccak256 = _chosen.keccak256
     level = _chosen.level
     levels = _chosen.levels
+    merge_records = _chosen.merge_records
     merkle_proof = _chosen.merkle_proof
     merkle_root = _chosen.merkle_root
     merkle_verify = _chosen.merkle_verify
     merkle_verify_hash = _chosen.merkle_verify_hash
+    posting_records = _chosen.posting_records
     pow_search = _chosen.pow_search
     prove_inner_product = _chosen.prove_inner_product
+    read_records = _chosen.read_records
     receipts = _chosen.receipts
     receipts_root = _chosen.receipts_root
     ristretto_from_edwards = _chosen.ristretto_from_edwards
@@ -245,7 +290,10 @@ else:
     set_level = _chosen.set_level
     sha256_many = _chosen.sha256_many
     sha512_many = _chosen.sha512_many
+    sort_places = _chosen.sort_places
+    split_records = _chosen.split_records
     state_verify = _chosen.state_verify
+    subtree_records = _chosen.subtree_records
     validate = _chosen.validate if compiled else _validate_by_libsodium
     verify_all = _chosen.verify_all if compiled else _verify_all_by_libsodium
     verify_batch = _chosen.verify_batch if compiled else _verify_batch_by_libsodium

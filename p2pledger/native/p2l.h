@@ -199,6 +199,8 @@ void p2l_state_hash(struct p2l_state *state);
 /* These need p2l_state_hash before. */
 void p2l_state_root(const struct p2l_state *state, uint8_t root[32]);
 void p2l_state_table_root(const struct p2l_state *state, unsigned table, uint8_t root[32]);
+/* The hash of the rows whose keys have a prefix; zeros if there are none. */
+void p2l_state_prefix_root(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint8_t root[32]);
 int p2l_state_differs(const struct p2l_state *one, const struct p2l_state *other, unsigned table);
 /* The rows whose keys have a prefix, and the bytes of their keys and values. */
 void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *rows,

@@ -1241,6 +1241,14 @@ void p2l_state_root(const struct p2l_state *state, uint8_t root[32])
     memcpy(root, state->summit[1], 32);
 }
 
+void p2l_state_prefix_root(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint8_t root[32])
+{
+    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size);
+    memset(root, 0, 32);
+    if (subtree != NULL)
+        node_hash(subtree, table, root);
+}
+
 void p2l_state_size(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t *rows,
                     uint64_t *bytes)
 {

@@ -1,0 +1,252 @@
+/* The events of transfers and of the movements of instructions, with their business causes; see events.h. */
+
+#include "history/events.h"
+
+#include "market/instructions.h"
+
+enum { MAX_LEGS = 16 };
+
+/* Legs that settle together. Parties are numbered, so that sets of them are bits. */
+struct deal {
+    int count, party_count;
+    const uint8_t *parties[2 * MAX_LEGS + 1];
+    struct p2l_leg legs[MAX_LEGS];
+    const char *causes[MAX_LEGS][2]; /* for the deliverer and the receiver */
+    uint32_t fees;
+};
+
+static inline int is_same(const uint8_t *one, const uint8_t *other)
+{
+    return memcmp(one, other, 32) == 0;
+}
+
+/* holder_of in conditions/parties.py. NULL if the row cannot be read. */
+static const uint8_t *party_of(const struct p2l_state *state, const uint8_t account[32])
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    const uint8_t *owner;
+    uint64_t fields, version;
+    if (!p2l_state_get(state, OWNERS, account, &row))
+        return account;
+    reader = p2l_reader_over(row);
+    return p2l_read_array(&reader, &fields) && p2l_read_uint(&reader, &version) && p2l_read_bytes(&reader, 32, &owner) ? owner : NULL;
+}
+
+/* The bit of an account's party; 0 if it cannot be read. */
+static uint64_t party_bit(struct deal *deal, const struct p2l_state *state, const uint8_t account[32])
+{
+    const uint8_t *party = party_of(state, account);
+    int at = 0;
+    if (party == NULL)
+        return 0;
+    while (at < deal->party_count && !is_same(deal->parties[at], party))
+        at++;
+    if (at == deal->party_count)
+        deal->parties[deal->party_count++] = party;
+    return UINT64_C(1) << at;
+}
+
+/* ExecutedBlock._causes_of in reading/causes.py. `venue` may be NULL. 0 if a row cannot be read. */
+static int classify(struct deal *deal, const struct p2l_state *state, const uint8_t *venue)
+{
+    const int count = deal->count;
+    uint64_t giver[MAX_LEGS], taker[MAX_LEGS], givers = 0, traders = 0, of_venue = 0;
+    uint64_t giving[2] = {0}, taking[2] = {0}; /* securities and money, without fees and internal transfers */
+    int pays[MAX_LEGS];
+    deal->party_count = 0;
+    deal->fees = 0;
+    if (venue != NULL && (of_venue = party_bit(deal, state, venue)) == 0)
+        return 0;
+    for (int i = 0; i < count; i++) {
+        giver[i] = party_bit(deal, state, deal->legs[i].giver);
+        taker[i] = party_bit(deal, state, deal->legs[i].taker);
+        if (giver[i] == 0 || taker[i] == 0 || (pays[i] = p2l_is_money(state, deal->legs[i].asset)) < 0)
+            return 0;
+        givers |= giver[i];
+    }
+    for (int i = 0; i < count; i++)
+        traders |= taker[i] & givers ? giver[i] : 0;
+    for (int i = 0; i < count; i++) {
+        int is_fee = pays[i] && giver[i] != taker[i] &&
+                     ((giver[i] | taker[i]) & of_venue || (giver[i] & traders && !(taker[i] & givers)));
+        for (int other = 0; is_fee && other < count; other++)
+            is_fee = pays[other] || taker[other] != giver[i] || giver[other] != taker[i];
+        if (is_fee) {
+            deal->fees |= UINT32_C(1) << i;
+        } else if (giver[i] != taker[i]) {
+            giving[pays[i]] |= giver[i];
+            taking[pays[i]] |= taker[i];
+        }
+    }
+    for (int i = 0; i < count; i++) {
+        const char **causes = deal->causes[i];
+        const uint8_t *returned = deal->legs[i].asset;
+        for (int other = 0; other < count; other++)
+            if (!(deal->fees >> other & 1) && giver[other] == taker[i] && taker[other] == giver[i])
+                returned = deal->legs[other].asset;
+        if (giver[i] == taker[i]) {
+            causes[0] = causes[1] = "internal_transfer";
+        } else if (deal->fees >> i & 1) {
+            causes[0] = causes[1] = "fee";
+        } else if (giver[i] & taking[!pays[i]] || taker[i] & giving[!pays[i]]) {
+            causes[pays[i]] = "trade_sale";
+            causes[!pays[i]] = "trade_purchase";
+        } else if (memcmp(returned, deal->legs[i].asset, 16) != 0) {
+            causes[0] = causes[1] = "exchange";
+        } else {
+            causes[0] = pays[i] ? "cash_transfer" : "free_delivery";
+            causes[1] = pays[i] ? "cash_transfer" : "free_receipt";
+        }
+    }
+    return 1;
+}
+
+/* Transfers ----------------------------------------------------------------------------------------------------- */
+
+/* The moves of one transaction. Its transfers are explained together, or all are left. */
+static void add_transfers(struct p2l_events *events, struct p2l_move *moves, size_t count)
+{
+    struct p2l_move *transfers[MAX_LEGS];
+    struct p2l_event event;
+    struct deal deal;
+    deal.count = 0;
+    for (struct p2l_move *move = moves; move < moves + count; move++)
+        if (move->operation == TRANSFER) {
+            if (deal.count == MAX_LEGS || move->reported != NULL || p2l_move_stays(move))
+                return;
+            deal.legs[deal.count] = (struct p2l_leg){.giver = move->source, .taker = move->target, .asset = move->asset};
+            transfers[deal.count++] = move;
+        }
+    if (!classify(&deal, events->after, NULL))
+        return;
+    for (int i = 0; i < deal.count; i++) {
+        p2l_move_begin(&event, transfers[i]);
+        p2l_event_text(&event, p2l_word(deal.causes[i][0]));
+        p2l_event_text(&event, p2l_word(deal.causes[i][1]));
+        p2l_move_end(events, &event, transfers[i]);
+    }
+}
+
+/* Instructions (settlement/causes.py) --------------------------------------------------------------------------- */
+
+struct terms {
+    const uint8_t *id;
+    int is_ordinary;
+    struct p2l_instruction halves[2];
+    struct p2l_span references[2];
+    struct deal deal;
+};
+
+static int is_noted(struct p2l_span noted, const uint8_t id[32])
+{
+    for (size_t low = 0, high = noted.size / 32; low < high;) {
+        const size_t middle = (low + high) / 2;
+        const int order = memcmp(noted.data + 32 * middle, id, 32);
+        if (order == 0)
+            return 1;
+        order < 0 ? (low = middle + 1) : (high = middle);
+    }
+    return 0;
+}
+
+/* 0 for an instruction that may be a part, an allocation or a novated side: its original decides. */
+static int read_terms(struct terms *terms, const struct p2l_events *events)
+{
+    const struct p2l_instruction *row = &terms->halves[0];
+    if (is_noted(events->noted, terms->id) || !p2l_instruction_read(events->after, terms->id, &terms->halves[0]) ||
+        (row->has_pair ? !p2l_instruction_read(events->after, row->pair, &terms->halves[1]) : row->counterparty != NULL))
+        return 0;
+    for (int i = 0; i <= row->has_pair; i++)
+        if (!p2l_reference_of(&terms->halves[i], &terms->references[i]) ||
+            (terms->references[i].size > 9 && terms->references[i].data[8] == '/'))
+            return 0;
+    terms->deal.count = p2l_legs_of(events->after, terms->id, terms->deal.legs, MAX_LEGS);
+    return terms->deal.count > 0 && classify(&terms->deal, events->after, row->origin == ORIGIN_VENUE ? row->by : NULL);
+}
+
+/* reference_of_side in settlement/rows.py. */
+static struct p2l_span own_reference(const struct terms *terms, const struct p2l_state *state, const uint8_t account[32])
+{
+    for (int i = 0; i < 2; i++)
+        if (!terms->halves[0].has_pair || is_same(terms->halves[i].by, account))
+            return terms->references[i];
+    for (int i = 0; i < 2; i++) {
+        const uint8_t *party = party_of(state, terms->halves[i].by), *own = party_of(state, account);
+        if (party != NULL && own != NULL && is_same(party, own))
+            return terms->references[i];
+    }
+    return p2l_word("");
+}
+
+/* The one receiver of an account's units of an asset, leaving out fees if there is more. Empty if there are several. */
+static struct p2l_span receiver_of(const struct deal *deal, const struct p2l_move *move)
+{
+    for (uint32_t is_fee = 0; is_fee < 2; is_fee++) {
+        const uint8_t *found = NULL;
+        for (int i = 0; i < deal->count; i++) {
+            const struct p2l_leg *leg = &deal->legs[i];
+            if ((deal->fees >> i & 1) != is_fee || !is_same(leg->giver, move->source) || memcmp(leg->asset, move->asset, 16) != 0)
+                continue;
+            if (found != NULL && !is_same(found, leg->taker))
+                return p2l_word("");
+            found = leg->taker;
+        }
+        if (found != NULL)
+            return (struct p2l_span){found, 32};
+    }
+    return p2l_word("");
+}
+
+static void add_settlement(struct p2l_events *events, struct terms *terms, struct p2l_move *move)
+{
+    const struct deal *deal = &terms->deal;
+    struct p2l_event event;
+    struct p2l_span reference;
+    int at = 0;
+    if (terms->id == NULL || !is_same(terms->id, move->reference)) {
+        terms->id = move->reference;
+        terms->is_ordinary = read_terms(terms, events);
+    }
+    if (!terms->is_ordinary)
+        return;
+    reference = own_reference(terms, events->after, move->source);
+    p2l_move_begin(&event, move);
+    if (move->came == BUCKET_SETTLING) {
+        const struct p2l_span receiver = receiver_of(deal, move);
+        p2l_event_cause(&event, "settlement_reservation", reference, p2l_word(""), NULL, &receiver);
+    } else {
+        while (at < deal->count && !(is_same(deal->legs[at].giver, move->source) && is_same(deal->legs[at].taker, move->target) &&
+                                     memcmp(deal->legs[at].asset, move->asset, 16) == 0))
+            at++;
+        if (at == deal->count)
+            return;
+        p2l_event_cause(&event, deal->causes[at][0], reference, p2l_word(""), NULL, NULL);
+        reference = own_reference(terms, events->after, move->target);
+        p2l_event_cause(&event, deal->causes[at][1], reference, p2l_word(""), NULL, NULL);
+    }
+    p2l_move_end(events, &event, move);
+}
+
+void p2l_movement_events(struct p2l_events *events)
+{
+    struct p2l_move *moves = events->moves;
+    struct p2l_event event;
+    struct terms terms;
+    terms.id = NULL;
+    for (size_t i = 0, first = 0; i < events->move_count; i++) {
+        struct p2l_move *move = &moves[i];
+        if (p2l_move_stays(move) ? move->left == BUCKET_FREE && move->came == BUCKET_SETTLING
+                                 : move->left == BUCKET_SETTLING && move->came == BUCKET_FREE) {
+            add_settlement(events, &terms, move);
+        } else if (move->source == NULL || move->target == NULL) { /* only a crossing */
+            p2l_move_begin(&event, move);
+            p2l_event_text(&event, p2l_word("register_transfer"));
+            p2l_move_end(events, &event, move);
+        }
+        if (i + 1 == events->move_count || moves[i + 1].number != move->number) {
+            add_transfers(events, moves + first, i + 1 - first);
+            first = i + 1;
+        }
+    }
+}
