@@ -6,10 +6,8 @@ import csv
 import io
 import json
 import os
-import sqlite3
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
@@ -17,11 +15,13 @@ import pytest
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.account_statement import account_statement
+from p2pledger.market.history.packed import OF_ACCOUNT, POSTINGS
 from p2pledger.market.index.reader import INDEX_FILE
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
+from tests.market.index.contents import falsify
 from tests.oversight.reports.conftest import at_noon
 
 pytestmark = pytest.mark.slow
@@ -160,8 +160,9 @@ def test_movements_that_are_missing_are_noticed(p2pledger: Command, cluster: Clu
     account = cluster.ledger().names().accounts["broker-2"]
     issue, *_ = cluster.ledger("broker-2").events("broker-2", asset=CASH, until="now")  # Waits for the index.
     [path] = cluster.directory.rglob(INDEX_FILE)
-    with closing(sqlite3.connect(path)) as file, file:
-        file.execute("DELETE FROM entries WHERE account = ? AND height = ?", (account, issue.height))
+    cluster.stop(node := path.parent.parent.name)  # A running index has its log in memory.
+    falsify(path.parent, POSTINGS, (OF_ACCOUNT + account, issue.height, b""))
+    cluster.restart(node)
     done = p2pledger("statement", "broker-2", *DAYS, "--directory", cluster.directory)
     assert done.code == 1
     assert "DOES NOT ADD UP: free CNY@ICBC: 0.00 and movements of" in done.talk

@@ -178,7 +178,7 @@ def denial(*codes):
     return SetPermission(account("operator"), "no gifts", Effect.DENY, RoleNumber.ANYBODY, b"", codes)
 
 
-def test_an_operation_of_the_highest_code_runs_end_to_end(add_give):
+def test_an_operation_of_the_highest_code_runs_end_to_end(add_give, monkeypatch):
     add_give()
     world = founded()
     sent, before = world.signed(GIFT, "alice"), copy_into(_reference, world.version)
@@ -187,6 +187,8 @@ def test_an_operation_of_the_highest_code_runs_end_to_end(add_give):
     head = header(world.height + 1, world.now_ms + 1, network_id=world.spec.network_id, protocol_version=NEWEST_RULES)
     outcome = transition.execute_block(before, [columns], header=head, spec=world.spec)
     assert outcome.receipt(0).succeeded
+    for name in "changed_records", "subtree_records", "block_events":
+        monkeypatch.setattr(f"p2pledger.core.{name}", getattr(_reference, name))
     history = history_of(SimpleNamespace(header=head, id=bytes(32)), before, outcome, [columns])
     [entry] = history.entries[BOB]
     assert (entry[3], events._operation_named(entry[-1])) == (3, "give")  # Public events need an index.

@@ -5,10 +5,13 @@ from math import inf
 
 import pytest
 
-from p2pledger.engine.directory.config import INDEX_FOLDER, load_genesis, load_keypair
+from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.market.history.packed import ROOTS, SUBTREES
+from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.store import INDEX_FILE, Index, IndexReader
+from tests.market.index.contents import content
 from tests.released.stored import unpacked
 
 
@@ -29,3 +32,27 @@ def test_a_stored_index_is_migrated(market, expected, shared_data, tmp_path):
         causes = {entry[-5] for _, _, entries in explained for entry in entries if entry[1] == 0}
     assert expected in causes
     assert "" not in causes
+
+
+@pytest.mark.parametrize("market", ["exchange", "offerings", "repos"])
+def test_format_5_gives_the_same_answers_before_and_after_its_migration_and_as_a_rebuild(market, shared_data, tmp_path):
+    directory = unpacked(shared_data / "released" / "8f7fdf91", market, tmp_path, "markets.tar.gz")
+    node = next(directory.rglob(INDEX_FILE)).parent.parent
+    genesis = load_genesis(node)
+    with closing(IndexReader(node / INDEX_FOLDER, genesis.network_id)) as reader:
+        stored = content(reader)
+    with (
+        closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
+        closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
+        closing(Index(tmp_path / "rebuilt", genesis.network_id)) as rebuilt,
+    ):
+        assert (index.notes, content(index)) == ([], stored)
+        for each in index, rebuilt:
+            follower = Follower(load_config(node), genesis, finals, each)
+            while follower.behind:
+                follower.advance()
+        assert content(index) == content(rebuilt)
+        above = index.height + 1  # It is read from the bases that the migration wrote.
+        for table in *range(ROOTS + 1), SUBTREES:
+            found = [[row for row in each.rows(table, above, limit=10**9) if any(row[1])] for each in (index, rebuilt)]
+            assert found[0] == found[1]

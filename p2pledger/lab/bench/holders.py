@@ -73,9 +73,9 @@ class _Ledger(Chain):
             if index is not None:
                 begun = time.thread_time()
                 with without_collector():
-                    history = history_of(Block(self.header, ()), before, outcome, ())
                     # The index has only the measured blocks.
-                    histories.append(replace(history, height=index.height + 1 + len(histories)))
+                    header = replace(self.header, height=index.height + 1 + len(histories))
+                    histories.append(history_of(Block(header, ()), before, outcome, ()))
                     if len(histories) == _INDEXED_TOGETHER or (next_due_ms(self.version) or end_ms + 1) > end_ms:
                         index.write(histories)
                         histories = []

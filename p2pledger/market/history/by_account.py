@@ -1,8 +1,8 @@
-"""What a final block did, told by account: the index of a node keeps it (``market/index/``).
+"""The history of a final block by account, which the index of a node keeps (``market/index/``).
 
-It is worked out from the block's outcome and its batches, by whoever executes the block again. The bulk of a great
-block are plain transfers between few accounts; these go through here without an object for each. What an account hears
-of:
+It is worked out from the block's outcome and its batches, by whoever executes the block again. Everyday business
+goes through the core (``in_core.py``) into packed records (``packed.py``), without an object for each row. The code
+here defines the result, and does the rest. An account's entries are:
 
     movements of its units              in the order in which they were made, each with its transaction
     instructions, offers, payments,     once a block, from the status before it to the one after it, with the last
@@ -15,265 +15,189 @@ outcomes of the transactions say the same. ``marks.py`` has the keys by which re
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
-from dataclasses import fields
-from operator import itemgetter
-from struct import Struct
-from typing import Any, Final
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Written
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.market.catalogue import FEATURES
-from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.programs.running import Run
-from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.history import marks
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.execution_streams import streams_of
+from p2pledger.market.history.in_core import Rest, events_in_core
+from p2pledger.market.history.marks import Change, Mark
+from p2pledger.market.history.packed import OF_ACCOUNT, RECENT, SUBTREES, Journal, Packed, places_of, views_of
 from p2pledger.market.history.program_streams import streams_of_runs
 from p2pledger.market.history.report import movement_of, told
-from p2pledger.market.history.subtrees import changed_groups
-from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.history.statuses import STATUS_EVENTS, reference_of, status_entries
+from p2pledger.market.history.subtrees import changed_subtrees
+from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import Value, decode_own
-from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.responses.history import History, RowVersion
+from p2pledger.primitives.market.offers import PlaceOffer
+from p2pledger.primitives.responses.executions import ExecutionEntry
+from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, History
 
 __all__ = ["first_history", "history_of"]
 
 _MOVEMENT: Final = 0
-_DEALING: Final = 1
-_FREE: Final = int(Bucket.FREE)
-_OWNER: Final = Cause.OWNER.value
-_INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
-"""The core reads a plain number several times faster than a member of ``Table``."""
+_REPLAY, _INSTRUCTIONS, _SHARED = map(int, (Table.REPLAY, Table.INSTRUCTIONS, Table.SHARED))
+_NOT_IN_SHARED: Final = bytes({*marks.UNKEPT_KINDS, *VIEW_INDEX_KINDS})
+_NOT_IN_RECENT: Final = bytes(set(range(256)).difference(VIEW_INDEX_KINDS))
+_AFTER_MOVEMENTS: Final = 1 << 30
+_AFTER_INSTRUCTIONS: Final = 1 << 31
+"""Positions among the events of one transaction."""
 _PAGE: Final = 10_000
-_MANY_ROWS: Final = 1_000
-"""The length of one scan."""
-_Change = tuple[bytes, bytes | None, bytes | None]
-"""A key, and its row before and after a block."""
-_POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
-_BY, _COUNTERPARTY, _REFERENCE, _LOCKED = itemgetter("by", "counterparty", "reference", "irrevocable")(_POSITIONS)
-_PAIR: Final = _POSITIONS["pair"]
-_LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
-"""The two accounts with which the row of a leg begins."""
-_STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
-_PARTICIPANTS, _AFFIRMED, _IS_PRINCIPAL = itemgetter("participants", "affirmed", "is_principal")(_POSITIONS)
-_STATUSES: Final[dict[tuple[Value, bool, bool], str]] = {}
-"""The status of an instruction, by the few values that decide it."""
-_STATUS_EVENTS: Final = {
-    each.row.table: each
-    for feature in FEATURES
-    if not isinstance(feature.statement, NotApplicable)
-    for each in feature.statement
-    if isinstance(each, StatusEvents)
-}
 
 
 def first_history(block: Block, state: core.Version) -> History:
     """Return the rows of the state with which an index begins. It has no events."""
     empty, header = core.empty_state(KEY_WIDTHS), block.header
-    changes = _changes(empty, state)
+    tables = state.changed_tables(empty)
     return History(
-        *(block.height, block.id, header.time_ms, b"", b"", {}, {}),
-        rows=_rows(changes),
+        *(block.height, block.id, header.time_ms, b"", b"", {}),
         header=header.encode(),
-        tables=_tables(changes, state),
-        subtrees=_subtrees(changes, empty, state),
+        tables=_roots(state, tables),
+        **views_of(Packed(block.height, _parts(empty, state, tables, block.height))),
     )
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:
     """What a block did to the state ``before`` it, executed with these batches."""
-    entries: defaultdict[bytes, list[Value]] = defaultdict(list)
-    entry: tuple[Value, ...]
-    writers: dict[tuple[int, bytes], int] = {}
-    causes: set[tuple[bytes, int]] = set()
-    """The identifiers that each transaction wrote or moved units for."""
-    runs: list[tuple[int, Run]] = []
-    report = list(told(outcome, batches))
-    for index, item in report:
-        number = 0 if index is None else index + 1
-        if isinstance(item, core.PlainMovement):
-            if item.code != Transfer.code:
-                writers[Table.OFFERS, item.controller] = number
-                _put(entries, number, movement_of(item))
-                continue
-            source, target = item.source, item.target
-            entry = (
-                number, _MOVEMENT, item.asset, item.amount, source, _FREE, b"", target, _FREE, b"", _OWNER, item.code
-            )  # fmt: skip
-            entries[source].append(entry)
-            if target != source:
-                entries[target].append(entry)
-        elif isinstance(item, Movement):
-            _put(entries, number, item)
-            causes.add((item.source_spot.reference or item.target_spot.reference, number))
-        elif isinstance(item, Written):
-            writers[item.table, item.key] = number
-            causes.add((item.key, number))
-        elif isinstance(item, Run):
-            runs.append((number, item))
     header, after, retired = block.header, outcome.version, marks.retired_places(outcome)
-    changes, states, gone = _changes(before, after), (after, before), set(retired)
-    own = {key[:32] for table in marks.OF_INSTRUCTIONS for key, _, _ in changes.get(table, ())}
-    causes = {cause for cause in causes if cause[0] in own}
-    found = {(key[:8], number) for key, number in causes}
-    found.update((key[:8], marks.OWN_ROWS) for key in own.difference([key for key, _ in causes]))
-    found.update(marks.record_marks(retired), marks.transaction_marks(outcome, batches, states))
-    changed: set[bytes] = set()
-    books = Books(before), Books(after)
-    for table, rows in changes.items():
-        found.update(marks.row_marks(table, rows, states))
-        for change in rows if table in _STATUS_EVENTS else ():
-            key, old, new = change
-            if new is None and (table, key) in gone:
-                if table == _INSTRUCTIONS:
-                    found.update(_reference_marks(key, _fields(old or b"")[_REFERENCE]))
-                continue
-            said = _instruction(change, before, after) if table == _INSTRUCTIONS else None
-            reference, statuses, concerned = said or _dealing(_STATUS_EVENTS[Table(table)], change, *books)
-            if old is None:
-                found.update(_reference_marks(key, reference))
-            named = [(key, reference)]
-            if statuses[0] != statuses[1] and statuses[0].endswith("(OTHR)") and table == _INSTRUCTIONS and new:
-                named += _unchanged_follower(new, before, after)
-            changed |= concerned
-            for each in named:
-                entry = (writers.get((table, key), 0), _DEALING, table, *each, *statuses)
-                for account in concerned:
-                    entries[account].append(entry)
-    for account in changed:
-        entries[account].sort(key=itemgetter(0))
-    executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in changes else []
-    found.update(marks.order_marks(executions))
+    tables, states = after.changed_tables(before), (after, before)
+    parts = _parts(before, after, tables, header.height)
+    found = {*marks.record_marks(retired), *marks.transaction_marks(outcome, batches, states)}
+    executions: list[ExecutionEntry] = []
+    if (rest := events_in_core(header, before, outcome, batches, parts)) is None:
+        report = list(told(outcome, batches))
+        executions = executions_of(before, after, header.time_ms, report) if Table.ORDER_BOOKS in parts else []
+        rest = _all_of(report, parts, found)
+        rest.journal.add_streams(streams_of(after, executions))
+        found.update(marks.order_marks(executions))
+    writers = _add_report(rest, header.height, before, outcome, executions) if rest.report else {}
+    found.update(_add_statuses(rest, parts, writers, set(retired), before, after))
+    for table in parts:
+        if marks.is_searched(table) and table not in rest.searched:
+            found.update(marks.row_marks(table, _changes(before, after, table), states))
     return History(
-        *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules, dict(entries)),
-        rows=_rows(changes),
+        *(header.height, block.id, header.time_ms, outcome.ids, outcome.codes, outcome.rules),
         header=header.encode(),
-        tables=_tables(changes, after),
-        marks=sorted(found),
+        tables=_roots(after, tables),
         retirement=marks.encode_retirement(after, retired) if retired else b"",
-        subtrees=_subtrees(changes, before, after),
-        causes=causes_of(before, after, report, header.height, executions),
-        executions=streams_of(after, executions) | streams_of_runs(outcome.ids, runs),
+        **views_of(rest.journal.packed(header.height, parts, rest.places + places_of(found, header.height))),
     )
 
 
-def _changes(before: core.Version, after: core.Version) -> dict[int, list[_Change]]:
-    """Return the rows that the index keeps, by changed table and in key order."""
-    changes: dict[int, list[_Change]] = {}
-    for table in after.changed_tables(before):
-        rows = changes[table] = []
-        while table != Table.REPLAY and (page := after.changes(before, table, rows[-1][0] if rows else None, _PAGE)):
-            rows += page
-            if len(page) < _PAGE:
-                break
-        if table == Table.SHARED:
-            changes[table] = [row for row in rows if row[0][0] not in marks.UNKEPT_KINDS]
-    return changes
+def _parts(before: core.Version, after: core.Version, tables: Sequence[int], height: int) -> dict[int, bytes]:
+    """Return the records of the changed rows that the index keeps, and of their subtrees."""
+    parts = {
+        table: core.changed_records(before, after, table, height, _NOT_IN_SHARED if table == _SHARED else b"")
+        for table in tables
+        if table != _REPLAY
+    }
+    subtrees = [changed_subtrees(before, after, table, height, records) for table, records in parts.items()]
+    if _SHARED in parts:
+        parts[RECENT] = core.changed_records(before, after, _SHARED, height, _NOT_IN_RECENT)
+    parts[SUBTREES] = b"".join(subtrees)
+    return {space: records for space, records in parts.items() if records}
 
 
-def _rows(changes: dict[int, list[_Change]]) -> list[RowVersion]:
-    return [(table, key, row) for table, rows in changes.items() for key, _, row in rows]
+def _roots(state: core.Version, tables: Sequence[int]) -> list[tuple[int, bytes, int]]:
+    return [(table, state.table_root(table), state.count(table)) for table in tables]
 
 
-def _tables(changes: dict[int, list[_Change]], state: core.Version) -> list[tuple[int, bytes, int]]:
-    return [(table, state.table_root(table), state.count(table)) for table in changes]
+def _changes(before: core.Version, after: core.Version, table: int) -> Iterator[Change]:
+    last = None
+    while page := after.changes(before, table, last, _PAGE):
+        yield from page
+        last = page[-1][0]
 
 
-def _subtrees(
-    changes: dict[int, list[_Change]], before: core.Version, after: core.Version
-) -> list[tuple[bytes, bytes]]:
-    """Trails seldom prove rows of the tables that are left out."""
-    return [
-        group
-        for table, rows in changes.items()
-        if table not in marks.BOOKKEEPING and table != Table.SHARED
-        for group in changed_groups(before, after, table, map(itemgetter(0), rows))
+def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, bytes], found: set[Mark]) -> Rest:
+    """Return a whole block as the rest, and add the marks of its instructions' own rows."""
+    touched: set[tuple[bytes, int]] = set()
+    writers: dict[bytes, int] = {}
+    for index, item in report:
+        number = 0 if index is None else index + 1
+        if isinstance(item, Movement):
+            touched.add((item.source_spot.reference or item.target_spot.reference, number))
+        elif isinstance(item, Written):
+            touched.add((item.key, number))
+            if item.table == _INSTRUCTIONS:
+                writers[item.key] = number
+    keys = [[key[:32] for key, _, _ in core.read_records(parts.get(table, b""))] for table in marks.OF_INSTRUCTIONS]
+    found.update(marks.own_marks(set().union(*keys), touched))
+    instructions = [(position, writers.get(key, 0)) for position, key in enumerate(keys[0])]
+    return Rest(Journal(), b"", [(0, *each) for each in report], instructions, ())
+
+
+def _add_report(
+    rest: Rest, height: int, before: core.Version, outcome: Outcome, executions: Sequence[ExecutionEntry]
+) -> dict[marks.Place, int]:
+    """Add the movements and the runs of programs. Return the number of the last transaction that wrote each row."""
+    explained = causes_of(before, outcome.version, (each[1:] for each in rest.report), height, executions)
+    causes = {account: iter(own) for account, own in explained.items()}
+    writers: dict[marks.Place, int] = {}
+    runs: list[tuple[int, Run]] = []
+    for position, index, item in rest.report:
+        number, written = 0 if index is None else index + 1, None
+        moved = movement_of(item) if isinstance(item, core.PlainMovement) else item
+        if isinstance(moved, Movement):
+            source, target = moved.source or b"", moved.target or b""
+            entry = (
+                number, _MOVEMENT, moved.asset, moved.amount,
+                source, int(moved.source_spot.bucket), moved.source_spot.reference,
+                target, int(moved.target_spot.bucket), moved.target_spot.reference,
+                moved.cause.value, moved.operation,
+            )  # fmt: skip
+            accounts = (source, target) if source and target and source != target else (source or target,)
+            event = entry, *[next(causes[account]) for account in accounts]
+            rest.journal.add(event, [OF_ACCOUNT + account for account in accounts], number, position)
+            if isinstance(item, core.PlainMovement) and item.code == PlaceOffer.code:
+                written = int(Table.OFFERS), item.controller
+        elif isinstance(item, Written):
+            written = item.table, item.key
+        elif isinstance(item, Run):
+            runs.append((number, item))
+        if written:
+            writers[written] = max(number, writers.get(written, 0))
+    rest.journal.add_streams(streams_of_runs(outcome.ids, runs))
+    return writers
+
+
+def _add_statuses(
+    rest: Rest,
+    parts: Mapping[int, bytes],
+    writers: Mapping[marks.Place, int],
+    retired: set[marks.Place],
+    before: core.Version,
+    after: core.Version,
+) -> list[Mark]:
+    """Add the entries of changed rows that have a status. Return the marks of their references."""
+    changed = [
+        (table, change, _AFTER_INSTRUCTIONS, writers.get((table, change[0]), 0))
+        for table in parts
+        if table in STATUS_EVENTS and table != _INSTRUCTIONS
+        for change in _changes(before, after, table)
     ]
-
-
-def _reference_marks(key: bytes, reference: str) -> Iterator[marks.Mark]:
-    if reference:
-        yield marks.reference_mark(reference), int.from_bytes(key[:3], "big")
-
-
-def _put(entries: defaultdict[bytes, list[Value]], number: int, moved: Movement) -> None:
-    source, target = moved.source or b"", moved.target or b""
-    entry = (
-        number, _MOVEMENT, moved.asset, moved.amount,
-        source, int(moved.source_spot.bucket), moved.source_spot.reference,
-        target, int(moved.target_spot.bucket), moved.target_spot.reference,
-        moved.cause.value, moved.operation,
-    )  # fmt: skip
-    for account in {source, target} - {b""}:
-        entries[account].append(entry)
-
-
-def _dealing(events: StatusEvents, change: _Change, before: Books, after: Books) -> tuple[str, list[str], set[bytes]]:
-    """Return the reference of a changed row, its status before and after the block, and the accounts concerned."""
-    concerned: set[bytes] = set()
-    statuses, reference = [], ""
-    for data, books in ((change[1], before), (change[2], after)):
-        decoded = None if data is None else events.row.decode(data)
-        counting = decoded
-        if isinstance(decoded, InstructionRow) and not decoded.is_principal:
-            counting = books.row(InstructionRow, decoded.pair) or decoded
-        statuses.append("" if counting is None else events.status(counting))
-        if decoded is not None:
-            reference = getattr(decoded, "reference", "")
-            concerned.update(events.accounts(books, change[0], decoded))
-    return reference, statuses, concerned - {b""}
-
-
-def _fields(row: bytes) -> Any:
-    return decode_own(row, what="row")
-
-
-def _instruction(
-    change: _Change, before: core.Version, state: core.Version
-) -> tuple[str, list[str], set[bytes]] | None:
-    """Like ``_dealing`` for an ordinary instruction, without an object for each row. None for any other.
-
-    An instruction never loses an account, so the state after the block names them all.
-    """
-    key, old, new = change
-    if new is None:
-        return None
-    values = _fields(new)
-    legs = state.scan(_LEGS, key) or (values[_PAIR] and state.scan(_LEGS, values[_PAIR]))
-    participants = state.scan(_AFFIRMATIONS, key)
-    if not 0 < len(legs) < _MANY_ROWS or len(participants) >= _MANY_ROWS:
-        return None
-    statuses = [_status(old, _fields(old), before) if old else "", _status(new, values, state)]
-    concerned = {values[_BY], values[_COUNTERPARTY]}
-    for each, _ in participants:
-        concerned.add(each[32:])
-    for _, leg in legs:
-        concerned.update(_LEG_SIDES(leg))
-    return values[_REFERENCE], statuses, concerned - {b""}
-
-
-def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -> list[tuple[bytes, str]]:
-    """Return the key and reference of a principal's follower if its row is unchanged, as after an affirmation."""
-    pair = _fields(row)[_PAIR]
-    follower = after.get(_INSTRUCTIONS, pair) if pair else None
-    is_unchanged = follower is not None and follower == before.get(_INSTRUCTIONS, pair)
-    return [(pair, _fields(follower)[_REFERENCE])] if follower and is_unchanged else []
-
-
-def _status(row: bytes, values: Any, state: core.Version) -> str:
-    if values[_PARTICIPANTS] > 2 and not values[_IS_PRINCIPAL]:  # Only the principal counts a third party.
-        row = state.get(_INSTRUCTIONS, values[_PAIR]) or row
-        values = _fields(row)
-    lacks_affirmation = values[_IS_PRINCIPAL] and values[_AFFIRMED] != values[_PARTICIPANTS]
-    standing = _STANDING(values), any(values[_LOCKED]), lacks_affirmation
-    if standing not in _STATUSES:
-        _STATUSES[standing] = _STATUS_EVENTS[Table.INSTRUCTIONS].status(InstructionRow.decode(row))
-    return _STATUSES[standing]
+    records = core.read_records(parts[_INSTRUCTIONS]) if rest.instructions else []
+    for position, writer in rest.instructions:
+        key, _, row = records[position]
+        changed.append((_INSTRUCTIONS, (key, before.get(_INSTRUCTIONS, key), row), _AFTER_MOVEMENTS + position, writer))
+    if not changed:
+        return []
+    books, references = (Books(before), Books(after)), []
+    for table, (key, old, new), position, writer in changed:
+        if old and new is None and (table, key) in retired:
+            if table == _INSTRUCTIONS:
+                references.append((key, reference_of(old)))
+            continue
+        entries, accounts, reference = status_entries(table, (key, old, new), writer, (before, after), books)
+        for entry in entries:
+            rest.journal.add((entry,), [OF_ACCOUNT + account for account in accounts], writer, position)
+        if old is None:
+            references.append((key, reference))
+    return [(marks.reference_mark(text), int.from_bytes(key[:3], "big")) for key, text in references if text]

@@ -49,6 +49,8 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS
 Mark = tuple[bytes, int]
 Place = tuple[int, bytes]
 """The table and key of a row."""
+Change = tuple[bytes, bytes | None, bytes | None]
+"""A key, and its row before and after a block."""
 
 IN_TABLE: Final = 0xFFFF00
 OWN_ROWS: Final = IN_TABLE + Table.INSTRUCTIONS
@@ -76,12 +78,21 @@ _RECORDS: Final = tuple(
     bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
 )
 """How the leaves of records begin. Other retired rows are their dependants."""
-_PREFIXES: Final = {kind.row.table: kind.prefix for name, kind in KINDS.items() if name != "instruction"}
+PREFIXES: Final = {
+    table: [kind.prefix for kind in KINDS.values() if kind.row.table == table]
+    for table in {kind.row.table for kind in KINDS.values()} - {Table.INSTRUCTIONS}
+}
 """By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
 _UNSEARCHED: Final = frozenset(
     {*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE, Table.ORDER_BOOKS}
 )
 """Tables that name no instruction, or whose keys follow from an instruction's legs."""
+_SKIPPED_KINDS: Final = {int(table): b"" for table in Table if table not in _UNSEARCHED} | {
+    Table.SHARED: bytes(_BOOKKEEPING_KINDS | UNKEPT_KINDS),
+    Table.CORPORATE_ACTIONS: bytes([Entitled.kind]),  # These may be millions, and name only accounts.
+}
+"""The other tables, with the kinds of rows that are not searched."""
+_CONTRACTS: Final = int(Table.CONTRACTS)
 _NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
 _IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
@@ -125,8 +136,18 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
     for table, key in retired:
         if table not in _DEPENDANTS and not is_bookkeeping(table, key):
             yield record_mark(name_of(key)), 0
-            if (prefix := _PREFIXES.get(table)) is not None and key.startswith(prefix):
-                yield key[len(prefix) :][:8], IN_TABLE + table
+            yield from prefix_marks(table, key)
+
+
+def prefix_marks(table: int, key: bytes) -> list[Mark]:
+    """Return the mark by which the first digits of a retired record find it, if they may name it."""
+    return [(key[len(each) :][:8], IN_TABLE + table) for each in PREFIXES.get(table, ()) if key.startswith(each)]
+
+
+def own_marks(changed: set[bytes], touched: set[tuple[bytes, int]]) -> Iterator[Mark]:
+    """Yield the marks of instructions whose own rows changed, given what each transaction wrote or moved units for."""
+    yield from ((key[:8], number) for key, number in touched if key in changed)
+    yield from ((key[:8], OWN_ROWS) for key in changed.difference([key for key, _ in touched]))
 
 
 def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
@@ -150,20 +171,26 @@ def decode_retirement(data: bytes) -> tuple[bytes, Sequence[Place]]:
     return proof, decode_own(zlib.decompress(places), what="retirement")
 
 
-def row_marks(
-    table: int, changes: Iterable[tuple[bytes, bytes | None, bytes | None]], states: Sequence[core.Version]
-) -> Iterator[Mark]:
+def is_searched(table: int) -> bool:
+    """Return whether the rows of a table may name instructions or contracts."""
+    return table in _SKIPPED_KINDS
+
+
+def searched_in_core(tables: Iterable[int], states: Sequence[core.Version]) -> dict[int, bytes]:
+    """Return the tables whose ``row_marks`` are only those of instructions, with the first bytes of skipped keys."""
+    has_contracts = any(state.count(_CONTRACTS) for state in states)
+    searched = (table for table in tables if is_searched(table) and not (has_contracts and table in _NAME_CONTRACTS))
+    return {table: _SKIPPED_KINDS[table] for table in searched}
+
+
+def row_marks(table: int, changes: Iterable[Change], states: Sequence[core.Version]) -> Iterator[Mark]:
     """Yield marks for the instructions that the changed rows of another table name, in their keys or values."""
-    if table in _UNSEARCHED:
-        return
     named: set[bytes] = set()
     for key, before, after in changes:
         if table == Table.CONTRACTS and key[0] == ContractRow.kind and not (before and after):
             reference = ContractRow.decode(before or after or b"").decoded_terms().contractID
             yield reference_mark(reference), int.from_bytes(key[1:4], "big")
-        if table == Table.CORPORATE_ACTIONS and key[0] == Entitled.kind:
-            continue  # These may be millions, and name only accounts.
-        if not is_bookkeeping(table, key):
+        if key[0] not in _SKIPPED_KINDS[table]:
             named.update([key[at : at + 32] for at in range(min(len(key), len(key.rstrip(b"\0")) + 4) - 31)])
             named.update(_IDENTIFIER.findall(before or b""), _IDENTIFIER.findall(after or b""))
     yield from ((each[:8], IN_TABLE + table) for each in _instructions_among(named, states))
@@ -198,6 +225,5 @@ def _instructions_among(identifiers: set[bytes], states: Sequence[core.Version])
 
 
 def _contracts_among(identifiers: set[bytes], states: Sequence[core.Version]) -> list[bytes]:
-    table = int(Table.CONTRACTS)
-    having = [state for state in states if state.count(table)]
-    return list({each for state in having for each in identifiers if state.get(table, ContractRow.key(each))})
+    having = [state for state in states if state.count(_CONTRACTS)]
+    return list({each for state in having for each in identifiers if state.get(_CONTRACTS, ContractRow.key(each))})

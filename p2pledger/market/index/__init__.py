@@ -5,6 +5,8 @@ executes them again with the same core, and keeps what they did by account, by r
 (``market/index/store.py``). Where processors are scarce it gives way to the node, falls behind, and catches up later.
 
     follower.py    from the block log into the index
+    store.py       writes the file, with run_writer.py; upgrade.py and migration.py bring an older one up to date
+    reader.py      reads it, through packed_layer.py and runs.py, or legacy_layer.py
     past.py        the views of the market at any height
     retired.py     finds retired records; record_proofs.py proves them
     pruning.py     forgets old history

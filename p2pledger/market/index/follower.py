@@ -24,6 +24,7 @@ from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.history.by_account import first_history, history_of
+from p2pledger.market.history.packed import packed_of
 from p2pledger.market.index.execution import Execution
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block
@@ -39,15 +40,15 @@ _MOST_TRANSACTIONS: Final = 20_000
 """Transactions from which on no further block joins them."""
 _MIN_ITEMS: Final = 200_000
 _STATE_ROWS_PER_ITEM: Final = 2
-"""No further block joins them once their rows, entries and marks reach ``_MIN_ITEMS`` and half the state's rows.
-So their memory is bounded by the state's. A fixed number would rewrite the pages of a large state more often."""
+"""No further block joins them once their ``Packed.items`` reach ``_MIN_ITEMS`` and half the state's rows.
+So their memory is bounded by the state's."""
 _FAR_BEHIND: Final = 4
 """Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
 
 
 @contextmanager
 def without_collector() -> Iterator[None]:
-    """Histories are many tuples and no cycles, which the garbage collector would only traverse again and again."""
+    """Blocks make many tuples and no cycles, which the garbage collector would only traverse again and again."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -105,14 +106,13 @@ class Follower:
             block, outcome, batches = self._execution.execute_next()
             histories.append(history := self._certified(history_of(block, before, outcome, batches)))
             transactions += len(outcome)
-            room -= len(history.rows) + len(history.marks) + sum(map(len, history.entries.values()))
-            room -= sum(map(len, history.executions.values()))
+            room -= packed_of(history).items()
             if room <= 0:
                 break
         if histories:
             self._index.write(histories)
             self._keep_snapshot()
-        return {each for history in histories for each in (*history.entries, *history.executions)}
+        return {each for history in histories for each in packed_of(history).streams()}
 
     def _certified(self, history: History) -> History:
         """Add the first finalisation above a retirement, so that its proof outlives the node's blocks."""

@@ -1,23 +1,28 @@
-"""Reads a node's index (``index.py``) from any process while it is being written.
+"""Reads a node's index (``store.py``) from any process while it is being written.
 
-The data of a height never changes, so reads about one height are consistent however long they take.
+The data of a height never changes, so reads about one height are consistent however long they take. Rows and events
+come from ``packed_layer.py``, or from ``legacy_layer.py`` for the heights that an earlier release has written.
 """
 
 from __future__ import annotations
 
 import sqlite3
 import threading
-import zlib
-from bisect import bisect_right
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing
 from heapq import merge
-from itertools import count, groupby, islice, repeat
+from itertools import chain, groupby, islice
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.market.history.packed import MOST_IN_BLOCK, PLACE_BYTES, RECENT
+from p2pledger.market.index.layer import BEHIND_ALL, Layer
+from p2pledger.market.index.legacy_layer import ADDED_TABLES, LegacyLayer
+from p2pledger.market.index.packed_layer import PackedLayer
+from p2pledger.market.index.queries import Queries, told
+from p2pledger.market.index.runs import NEWEST
 from p2pledger.primitives.codec import Value, decode_own
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, BlockEntries, OutcomeLine
@@ -39,62 +44,18 @@ __all__ = [
 
 _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
-INDEX_FORMAT: Final = 5
-_READABLE_FORMATS: Final = (2, INDEX_FORMAT)
+INDEX_FORMAT: Final = 6
+_READABLE_FORMATS: Final = (2, 5, INDEX_FORMAT)
 """A file of any other format is rebuilt."""
-ADDED_TABLES: Final = (
-    "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
-    "headers (height INTEGER PRIMARY KEY, header BLOB NOT NULL, certificate BLOB NOT NULL, retirement BLOB NOT NULL)",
-    "gathered (height INTEGER PRIMARY KEY, data BLOB NOT NULL)",
-    (
-        "executions (stream BLOB NOT NULL, height INTEGER NOT NULL, last INTEGER NOT NULL, data BLOB NOT NULL, "
-        "PRIMARY KEY (stream, height, last))"
-    ),
-)
-"""The tables that format 2 lacks."""
-ROOTS: Final = 64
-"""A table beside the 64 of the state: the number of each of those (1 byte) -> its root."""
 APPLICATION_ID: Final = int.from_bytes(b"p2li", "big")
-RECENT: Final = 65
-"""A table for the rows of the views' indexes, which are large and change often. They are stored only for the last block
-of each write, whose height ``RECENT_MARK`` then has, and only for a while. At other heights views scan."""
 RECENT_MARK: Final = b"\xff"
-SUBTREES: Final = 66
-"""A table for the hashes at the top of large tables (``market/history/subtrees.py``)."""
-PLACE_BYTES: Final = 16
-"""The size of a transaction's entry in a list: 8 bytes of its identifier, and 8 of its position."""
-MOST_IN_BLOCK: Final = 1 << 24
-CHUNK_ENTRIES: Final = 250
-"""Executions in one row, so that a page of a large block does not decode all of it."""
+"""The rows of the views' indexes are large and change often. ``RECENT`` has them only for the last block of each write,
+whose height this key then has, and only for a while. At other heights views scan."""
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Receipt codes that do not rule out another outcome of the same transaction in another block."""
-_PAGE: Final = 500
-"""Keys in one statement."""
-_ENTRIES_PAGE: Final = 32
-"""Rows of ``entries`` that are fetched at once: one may hold all movements of a block."""
-_BEHIND_ALL: Final = b"\xff" * 129
-"""Sorts after every key, since none has more than 128 bytes."""
-_ROWS_AT: Final = """
-WITH RECURSIVE keys (key) AS (
-    SELECT (SELECT key FROM rows WHERE tbl = :table AND key >= :start AND key < :end ORDER BY key LIMIT 1)
-    UNION ALL
-    SELECT (SELECT key FROM rows WHERE tbl = :table AND key > keys.key AND key < :end ORDER BY key LIMIT 1)
-    FROM keys WHERE keys.key IS NOT NULL)
-SELECT key, (
-    SELECT value FROM rows WHERE tbl = :table AND key = keys.key AND height <= :height ORDER BY height DESC LIMIT 1
-) AS value FROM keys WHERE key IS NOT NULL AND value IS NOT NULL LIMIT :limit
-"""
-"""From key to key, so that it costs the same whether a row was changed once or a million times."""
-_ROW_AT: Final = """
-SELECT (SELECT min(height) FROM blocks),
-    (SELECT value FROM rows WHERE tbl = ? AND key = ? AND height <= ? ORDER BY height DESC LIMIT 1)
-"""
-"""With the first height that is kept, in the same read: pruning may go on meanwhile."""
 _LISTS: Final = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
-_MAX_INTEGER: Final = 2**63 - 1
-_ZLIB: Final = 0x78
-"""The first byte of compressed entries. Others begin as a MessagePack array."""
+_EVERYBODY: Final = bytes(32)
 
 
 class IndexReader:
@@ -109,7 +70,6 @@ class IndexReader:
         self._network_id = network_id
         self._reading = threading.RLock()
         """Held while reading, so that the file is not replaced meanwhile."""
-        self._sorts = count()
         self._open_to_read()
 
     def close(self) -> None:
@@ -126,17 +86,22 @@ class IndexReader:
             )
         with told(self.path):
             self._file = self.path.stat().st_ino
-            self._segments: dict[int, list[tuple[int, int]]] = {}
-            """Table -> (the height whose state a segment begins with, its number), ascending."""
-            self._last_segment = self._segments_height = -1
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
             )
             self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
             [self._format] = self._reader.execute("PRAGMA user_version").fetchone()
-            for table in ADDED_TABLES if self._format != INDEX_FORMAT else ():
+            for table in ADDED_TABLES if self._format == 2 else ():
                 self._reader.execute(f"CREATE TEMP TABLE {table}")
-            self._causes = "causes" if self._format == INDEX_FORMAT else "NULL"
+        queries = Queries(self._reader, self.path, self._reading)
+        self._rows, self._require_state, self._base = queries.rows, queries.require_state, queries.base
+        self._layers: list[tuple[Layer, int]]
+        """Each with the last height that it has."""
+        if self._format != INDEX_FORMAT:
+            self._layers = [(LegacyLayer(queries, has_causes=self._format != 2), NEWEST)]
+        else:
+            migrated = self._rows("SELECT value FROM meta WHERE name = 'migrated'")
+            self._layers = [*((LegacyLayer(queries), last) for (last,) in migrated), (PackedLayer(queries), NEWEST)]
 
     def _follow(self) -> None:
         """Goes over to the file that has taken the place of the one that is open."""
@@ -148,13 +113,16 @@ class IndexReader:
                 self._open_to_read()
                 old.close()
 
-    def _rows(self, sql: str, *values: Any) -> list[tuple[Any, ...]]:
-        with self._reading:
-            try:
-                return self._reader.execute(sql, values).fetchall()
-            except (sqlite3.Error, OSError):
-                with told(self.path):  # Only here, since entering it takes as long as a query.
-                    raise
+    def _layer_at(self, height: int) -> Layer:
+        layers = self._layers
+        return layers[height > layers[0][1]][0]
+
+    def _between(self, first: int, last: int) -> Iterator[tuple[Layer, int, int]]:
+        """Yield the layers that have some of these heights, each with its first and last."""
+        for layer, end in self._layers:
+            if first <= min(last, end):
+                yield layer, first, min(last, end)
+            first = max(first, end + 1)
 
     @property
     def height(self) -> int:
@@ -166,8 +134,7 @@ class IndexReader:
     @property
     def base(self) -> int:
         """The height of the index's first state: 0, or that of a snapshot. Events are kept above it."""
-        [(base,)] = self._rows("SELECT coalesce(min(height), 0) FROM blocks")
-        return int(base)
+        return self._base()
 
     @property
     def is_pruned(self) -> bool:
@@ -177,7 +144,7 @@ class IndexReader:
     @property
     def explained_height(self) -> int | None:
         """The height up to which a migration has added business causes; None if none is under way or needed."""
-        if self._format != INDEX_FORMAT:
+        if self._format == 2:
             return self.base
         found = self._rows("SELECT value FROM meta WHERE name = 'explained'")
         return max(self.base, int(found[0][0])) if found else None
@@ -192,26 +159,6 @@ class IndexReader:
         """The first height that has a header, table roots and marks. Blocks of a migrated file have none."""
         [(first,)] = self._rows("SELECT min(height) FROM headers")
         return self.height + 1 if first is None else int(first)
-
-    def _require_state(self, height: int) -> None:
-        """Call it after a read: if the height is kept now, pruning had not touched it then."""
-        if max(height, 0) < (base := self.base):
-            raise Pruned(f"the past up to height {base}", base + 1)
-
-    def _segments_of(self, table: int, height: int) -> list[tuple[int, int]]:
-        """Return the segments of a table, at least those that begin up to a height."""
-        with self._reading:
-            if height > self._segments_height:
-                self._segments_height = self.height
-                new = "SELECT segment, tbl, after FROM segments WHERE segment > ? AND after >= 0 ORDER BY segment"
-                for segment, of, after in self._rows(new, self._last_segment):
-                    self._segments.setdefault(of, [(-1, of)]).append((after, segment))
-                    self._last_segment = segment
-            return self._segments.get(table) or [(-1, int(table))]
-
-    def _segment_at(self, table: int, height: int) -> int:
-        segments = self._segments_of(table, height)
-        return segments[max(1, bisect_right(segments, height, key=itemgetter(0))) - 1][1]
 
     @property
     def block(self) -> bytes:
@@ -265,111 +212,78 @@ class IndexReader:
         There are at most ``limit``, in order, including those that concern everybody. If ``explained``, each movement
         ends with the fields of a ``CauseEntry``.
         """
-        column = self._causes if explained else "NULL"
-        sql = f"SELECT height, data, {column} FROM entries WHERE account = ? AND height >= ? ORDER BY height"
-        with (
-            self._reading,
-            told(self.path),
-            closing(self._reader.cursor()) as own,
-            closing(self._reader.cursor()) as all_,
-        ):
-            streams = [own.execute(sql, (account, height)), all_.execute(sql, (bytes(32), height))]
-            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
-            for at, parts in groupby(merge(*streams, key=itemgetter(0)), itemgetter(0)):
-                found = [
-                    entry
-                    for _, data, causes in parts
-                    for entry in (self._explained(account, data, causes) if explained else self._unpacked(data))
-                ]
-                found.sort(key=itemgetter(0))
-                passed = skip if at == height else 0
-                some = [(place, *entry) for place, entry in enumerate(found[passed : passed + limit], passed + 1)]
-                if some:
-                    yield self._in_block(at, some)
-                    limit -= len(some)
-                if limit <= 0:
-                    return
+        newest, found = self._rows("SELECT coalesce(max(height), -1) FROM blocks")[0][0], []
+        streams = (
+            layer.entries(each, first, last, explained=explained)
+            for each in (account, _EVERYBODY)
+            for layer, first, last in self._between(max(height, self.base), newest)
+        )
+        for at, group in groupby(merge(*streams, key=itemgetter(0)), itemgetter(0)):
+            passed, parts = skip if at == height else 0, list(group)
+            wanted = slice(passed, passed + limit)
+            if parts[1:]:
+                entries = sorted(chain(*(part.read(slice(None)) for part in parts)), key=itemgetter(0))[wanted]
+            else:
+                entries = list(parts[0].read(wanted))
+            if entries:
+                found.append((at, [(place, *entry) for place, entry in enumerate(entries, passed + 1)]))
+            if (limit := limit - len(entries)) <= 0:
+                break
+        yield from self._in_blocks(found, height, skip)
 
     def executions(self, stream: bytes, height: int, skip: int, limit: int) -> Iterator[BlockEntries]:
         """Like ``entries``, for a stream of ``market/history/execution_streams.py``."""
-        sql = "SELECT height, last, data FROM executions WHERE stream = ? AND (height, last) > (?, ?) ORDER BY 1, 2"
-        with self._reading, told(self.path), closing(self._reader.cursor()) as cursor:
-            chunks = cursor.execute(sql, (stream, height, min(skip, _MAX_INTEGER)))
-            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
-            found = (
-                (at, (place, *entry))
-                for at, last, data in chunks
-                for entries in [self._unpacked(data)]
-                for place, entry in enumerate(entries, last - len(entries) + 1)
-                if at > height or place > skip
-            )
-            for at, some in groupby(islice(found, limit), itemgetter(0)):
-                yield self._in_block(at, [entry for _, entry in some])
+        start = max((height, skip), (self.base, 0))
+        numbered = (
+            (at, (place, *entry))
+            for layer, _, _ in self._between(height, NEWEST)
+            for at, last, entries in layer.chunks_after(stream, *start)
+            for place, entry in enumerate(entries, last - len(entries) + 1)
+            if at > height or place > skip
+        )
+        found = [(at, [entry for _, entry in some]) for at, some in groupby(islice(numbered, limit), itemgetter(0))]
+        yield from self._in_blocks(found, height, skip)
 
     def streamed_at(self, prefix: bytes, height: int) -> list[Any]:
         """Return a block's entries in all streams with a prefix."""
-        sql = "SELECT data FROM executions WHERE height = ? AND substr(stream, 1, ?) = ?"
-        chunks = self._rows(sql, height, len(prefix), prefix)
+        found = self._layer_at(height).streamed_at(prefix, height)
         self._require_state(height - 1)
-        return [entry for (data,) in chunks for entry in self._unpacked(data)]
+        return found
 
     def streamed_before(self, stream: bytes, height: int, place: int) -> Iterator[tuple[int, int, Sequence[Any]]]:
         """Yield (height, time, entries) of a stream before a place, the newest chunk first.
 
         The entries of a chunk are in order, each led by its place. It ends where the index begins.
         """
-        sql = (
-            "SELECT height, last, time_ms, data FROM executions CROSS JOIN blocks USING (height) "
-            "WHERE stream = ? AND (height, last) < (?, ?) ORDER BY height DESC, last DESC LIMIT ?"
-        )
-        end = height, place + CHUNK_ENTRIES
-        while chunks := self._rows(sql, stream, *end, _ENTRIES_PAGE):
-            for at, last, time_ms, data in chunks:
-                entries = self._unpacked(data)
+        base = self.base
+        for layer, _, _ in reversed(list(self._between(base, height))):
+            for at, last, entries in layer.chunks_before(stream, height, place, base):
+                if (time_ms := self.time_at(at)) is None:
+                    return
                 numbered = [(number, *entry) for number, entry in enumerate(entries, last - len(entries) + 1)]
                 if some := numbered if at < height else [each for each in numbered if each[0] < place]:
                     yield at, time_ms, some
-            end = chunks[-1][:2]
 
     def streamed_counts(self, prefix: bytes, first: int, last: int) -> list[tuple[bytes, int, int]]:
         """Return (stream, number of entries, height of the last) of the streams with a prefix, between two heights."""
-        blocks = (
-            "SELECT stream, height, max(last) AS size FROM executions "
-            "WHERE stream >= ? AND stream < ? AND height BETWEEN ? AND ? GROUP BY stream, height"
-        )
-        sql = f"SELECT stream, sum(size), max(height) FROM ({blocks}) GROUP BY stream"
-        return self._rows(sql, prefix, prefix + _BEHIND_ALL, first, last)
+        found: dict[bytes, tuple[bytes, int, int]] = {}
+        for layer, *heights in self._between(max(first, self.base), last):
+            for stream, size, height in layer.streamed_counts(prefix, *heights):
+                found[stream] = stream, size + (found[stream][1] if stream in found else 0), height
+        return sorted(found.values())
+
+    def _in_blocks(self, found: list[tuple[int, list[Any]]], height: int, skip: int) -> list[BlockEntries]:
+        """Complete the entries after a cursor. Pruned if any may be missing."""
+        try:
+            return [self._in_block(*each) for each in found]
+        finally:
+            self._require_state(height if skip >= MOST_IN_BLOCK else height - 1)
 
     def _in_block(self, height: int, entries: Sequence[tuple[Any, ...]]) -> BlockEntries:
         [(block, time_ms, ids)] = self._rows("SELECT id, time_ms, ids FROM blocks WHERE height = ?", height)
         numbers = sorted({entry[1] for entry in entries} - {0})
         named = tuple([(number, ids[32 * (number - 1) : 32 * number]) for number in numbers])
         return BlockEntries(height, block, time_ms, tuple(entries), named)
-
-    def _explained(self, account: bytes, data: bytes, causes: bytes | None) -> list[Any]:
-        """Return the entries with their causes. These are empty for a block that no migration could execute again."""
-        entries, stored = list(self._unpacked(data)), self._unpacked(causes) if causes else ()
-        movements = [at for at, entry in enumerate(entries) if entry[1] == 0]
-        for at, cause in zip(movements, stored if len(stored) == len(movements) else repeat(""), strict=False):
-            entry = entries[at]
-            cause, reference, detail, subject, other = (cause, "", "", b"", None) if isinstance(cause, str) else cause
-            if other is None:
-                other = b"" if entry[4] == entry[7] else entry[7] if entry[4] == account else entry[4]
-            entries[at] = (
-                *entry,
-                cause,
-                reference,
-                detail,
-                entry[9] or entry[6] if subject is None else subject,
-                other,
-            )
-        return entries
-
-    def _unpacked(self, data: bytes) -> Any:
-        try:
-            return decode_own(zlib.decompress(data) if data[0] == _ZLIB else data, what="entries of the index")
-        except zlib.error as error:
-            raise DamagedStore("the index is damaged", where=str(self.path), why=str(error)) from error
 
     def marks(self, prefix: bytes) -> list[tuple[bytes, int, int]]:
         """Return (mark, height, number) of the marks that begin with 2 to 8 bytes, in this order.
@@ -441,132 +355,72 @@ class IndexReader:
 
     def row(self, table: int, key: bytes, height: int) -> bytes | None:
         """The row of a key as the block of ``height`` left it; None if there was none."""
-        [(base, value)] = self._rows(_ROW_AT, self._segment_at(table, height), key, height)
-        if base and height < base:
-            self._require_state(height)
-        row: bytes | None = value
-        return row
+        found = self._layer_at(height).row(table, key, height)
+        self._require_state(height)
+        return found[1] if found else None
 
     def rows(
         self, table: int, height: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1_000
     ) -> list[tuple[bytes, bytes]]:
         """Return up to ``limit`` (key, row) with a prefix and beyond ``after``, in key order, as of a height."""
         start = prefix if after is None or after < prefix else after + b"\0"
-        segment = self._segment_at(table, height)
-        values = {"table": segment, "height": height, "start": start, "end": prefix + _BEHIND_ALL, "limit": limit}
-        with self._reading, told(self.path):
-            found = self._reader.execute(_ROWS_AT, values).fetchall()
+        found = self._layer_at(height).rows(table, height, start, prefix + BEHIND_ALL, limit)
         self._require_state(height)
         return found
 
     def pages(self, table: int, height: int, prefix: bytes = b"") -> Iterator[list[tuple[bytes, bytes]]]:
-        """Yield all ``rows`` in pages of any length. This is several times faster if most rows have few versions.
-
-        It reads versions in stored order, and skips the remaining versions of each page's last key.
-        """
-        sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
-        start, segment = prefix, self._segment_at(table, height)
-        while versions := self._rows(sql, segment, start, prefix + _BEHIND_ALL, _PAGE):
-            found, last = {key: value for key, since, value in versions if since <= height}, versions[-1][0]
-            found[last] = self.row(table, last, height)
-            yield [row for row in found.items() if row[1] is not None]
-            start = last + b"\0"
+        """Yield all ``rows`` in pages of any length."""
+        yield from self._layer_at(height).pages(table, height, prefix)
         self._require_state(height)
 
     def versions(self, table: int, keys: set[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
         """Key -> all (height, row) that the index has, oldest first. For many keys whose rows rarely change."""
         found: dict[bytes, list[tuple[int, bytes | None]]] = {}
         ordered = sorted(keys)
-        for _, segment in list(self._segments_of(table, self.height)):
-            for start in range(0, len(ordered), _PAGE):
-                for key, height, value in self._versions_around(segment, ordered[start : start + _PAGE]):
-                    if key in keys and (key not in found or found[key][-1][0] < height):  # Else it is a copy.
-                        found.setdefault(key, []).append((height, value))
+        stored = [version for layer, _ in self._layers for version in layer.versions(table, ordered)]
+        for key, height, value in sorted(stored, key=itemgetter(1)):
+            if key in keys and (key not in found or found[key][-1][0] < height):  # Else it is a copy.
+                found.setdefault(key, []).append((height, value))
         return found
-
-    def _versions_around(self, table: int, keys: list[bytes]) -> list[tuple[Any, ...]]:
-        """If few other keys lie between these, one scan is cheaper than a search for each."""
-        select, ends = "SELECT key, height, value FROM rows WHERE tbl = ? AND key", (keys[0], keys[-1])
-        if not self._rows(f"{select} BETWEEN ? AND ? LIMIT 1 OFFSET ?", table, *ends, 2 * len(keys)):
-            return self._rows(f"{select} BETWEEN ? AND ? ORDER BY key, height", table, *ends)
-        # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
-        return self._rows(
-            f"{select} IN ({','.join('?' * len(keys))}) ORDER BY key, height", table, *map(bytearray, keys)
-        )
 
     def rows_between(
         self, table: int, first: int, last: int, prefix: bytes = b""
     ) -> Iterator[tuple[int, bytes, bytes | None]]:
         """(height, key, row) of all changes below a prefix from one height to another, by height and key."""
-        self._require_state(first - 1)
-        return self._changes(table, first, last, prefix)
-
-    def _changes(self, table: int, first: int, last: int, prefix: bytes) -> Iterator[tuple[int, bytes, bytes | None]]:
-        select = "SELECT height, key, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? AND height BETWEEN ? AND ?"
-        segments = self._segments_of(table, last)
-        start = max(1, bisect_right(segments, first - 1, key=itemgetter(0))) - 1
-        for after, segment in segments[start : bisect_right(segments, last - 1, key=itemgetter(0))]:
-            values = (segment, prefix, prefix + _BEHIND_ALL, max(first, after + 1), last)
-            if first == last:  # One block's changes fit into memory, and come in key order.
-                yield from self._rows(f"{select} ORDER BY key", *values)
-            else:
-                yield from self._sorted(select, values, "SELECT height, key, value FROM {sorted}", _PAGE)
-        self._require_state(first - 1)
+        return self._of_period(first, last, lambda layer, *heights: layer.changes(table, *heights, prefix))
 
     def deleted(self, table: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
         """Yield (height, key, row) of the rows deleted after ``base`` and up to a block, each at its last height."""
-        select = "SELECT height, key FROM rows WHERE tbl = ? AND value IS NULL AND height BETWEEN ? AND ?"
-        base = self.base
-        for after, segment in list(self._segments_of(table, last)):
-            values = (segment, max(base, after) + 1, last)
-            for height, key in self._sorted(select, values, "SELECT height, key FROM {sorted}", _PAGE):
-                if (row := self.row(table, key, height - 1)) is not None:
-                    yield height - 1, key, row
-        self._require_state(base)
+
+        def deletions(layer: Layer, first: int, last: int) -> Iterator[tuple[int, bytes, bytes | None]]:
+            return layer.changes(table, first, last, b"", only_deletions=True)
+
+        for height, key, _ in self._of_period(self.base + 1, last, deletions):
+            if (row := self.row(table, key, height - 1)) is not None:
+                yield height - 1, key, row
 
     def entries_between(
         self, first: int, last: int, accounts: Collection[bytes] | None = None, *, explained: bool = False
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
         """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
-        self._require_state(first - 1)
-        return self._entries_between(first, last, accounts, explained)
-
-    def _entries_between(
-        self, first: int, last: int, accounts: Collection[bytes] | None, explained: bool
-    ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
-        among = "" if accounts is None else f" AND account IN ({','.join('?' * len(accounts))})"
-        causes = self._causes if explained else "NULL"
-        found = self._sorted(
-            f"SELECT height, account FROM entries WHERE height BETWEEN ? AND ?{among}",
-            (first, last, *(accounts or ())),
-            f"SELECT height, account, data, {causes} FROM {{sorted}} CROSS JOIN entries USING (account, height)",
-            _ENTRIES_PAGE,
+        return self._of_period(
+            first, last, lambda layer, *heights: layer.entries_between(*heights, accounts, explained=explained)
         )
-        for height, account, data, stored in found:
-            yield height, account, self._explained(account, data, stored) if explained else self._unpacked(data)
+
+    def _of_period(self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[_T]]) -> Iterator[_T]:
+        """Raises Pruned at once, or at the end if pruning has overtaken the reader."""
+
+        def items() -> Iterator[_T]:
+            for each in self._between(first, last):
+                yield from read(*each)
+            self._require_state(first - 1)
+
         self._require_state(first - 1)
-
-    def _sorted(self, select: str, values: Sequence[Any], fetch: str, page: int) -> Iterator[Any]:
-        """Sort the result of ``select`` into a temporary table on disk, and fetch it in pages.
-
-        No read stays open between pages, so a slow consumer does not make the write-ahead log grow.
-        """
-        name = f"sorted_{next(self._sorts)}"
-        self._rows(f"CREATE TEMP TABLE {name} AS {select} ORDER BY 1, 2", *values)
-        try:
-            sql = f"{fetch.format(sorted=name)} WHERE {name}.rowid > ? ORDER BY {name}.rowid LIMIT {page}"
-            done = 0
-            while rows := self._rows(sql, done):
-                yield from rows
-                done += len(rows)
-        finally:
-            with suppress(StorageFailed):  # A reader that was closed has dropped it.
-                self._rows(f"DROP TABLE {name}")
+        return items()
 
     def has_recent(self, height: int) -> bool:
         """Return whether the index has the rows of ``RECENT`` for a height."""
-        sql = "SELECT 1 FROM rows WHERE tbl = ? AND key = ? AND height = ?"
-        return bool(self._rows(sql, self._segment_at(RECENT, height), RECENT_MARK, height))
+        return self._layer_at(height).row(RECENT, RECENT_MARK, height) == (height, b"")
 
     def at(self, height: int) -> PastState:
         """The state after the block of this height, without table REPLAY and the identifiers of retired records."""
@@ -644,19 +498,3 @@ class PastState:
         if not self._index.has_recent(self.height):
             raise Pruned(f"the look-up table of height {self.height}", self.height + 1)
         return found
-
-
-@contextmanager
-def told(path: Path) -> Iterator[None]:
-    """Translate SQLite and system errors to DamagedStore or StorageFailed."""
-    try:
-        yield
-    except (sqlite3.Error, OSError) as error:
-        if getattr(error, "sqlite_errorcode", 0) & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-            raise DamagedStore("the index is damaged", where=str(path), why=str(error)) from error
-        raise StorageFailed(
-            "the index cannot be read or written",
-            where=str(path),
-            why=getattr(error, "strerror", None) or str(error),
-            hint="Check the disk and its free space. The index can be deleted; the node rebuilds it",
-        ) from error

@@ -2,25 +2,17 @@
 
     blocks      height -> block, time, and the outcome of its transactions
     headers     height -> header, and the evidence for the records that the block retired
-    entries     account, height -> the account's events in this block, and the business causes of its movements
-    executions  stream, height, place -> the executions of trading orders, or the trades of a book, up to this place
-    rows        segment, key, height -> the row after this block, if the block changed it
-    segments    the table and the heights that each segment covers
     places      where to find a transaction by its identifier, or a record by its mark
     runs        how the places are grouped
     gathered    marks that are in no run yet
+
+Rows and events are packed records in the tables of ``runs.py``. A migrated file also has those of ``legacy_layer.py``.
 
 All of it follows from the block log, so writes do not wait for the disk: after a power cut the file is what it was at
 an earlier height. A file that is damaged (DamagedStore, ``clear``), of an unknown format or of another network is
 deleted and rebuilt.
 
-**Segments** keep the cost of reading and writing independent of the age of the ledger. A segment holds the rows of one
-table at one height, and their later versions. When most of it is superseded, the current rows are copied into a new
-one, and the old one never changes again. So a scan passes a bounded number of deleted rows, a write touches a part of
-the file that is proportional to the state, and pruning deletes whole segments. The first segment of a table has the
-table's number. Format 2 has only these, so it is migrated by adding tables.
-
-**Runs** do the same for identifiers, which are spread evenly: a row for each would cost a page for each. Every 4,096 of
+**Places** are spread evenly, so a row for each would cost a page for each. Every 4,096 of
 them become a run of 256 lists, by their first 8 bits. 16 runs are merged into one of 4,096 lists, by 12 bits, and 16 of
 those into one of 65,536 lists. So a list has about 16 places, and there are few runs to search.
 
@@ -30,37 +22,37 @@ One thread may write while another reads.
 from __future__ import annotations
 
 import sqlite3
-import zlib
-from bisect import bisect_left
+import sys
+from array import array
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from itertools import groupby, pairwise
-from operator import itemgetter
+from functools import cached_property
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
+from p2pledger import core
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.market.history.packed import JOURNAL, RECENT, ROOTS, SUBTREES, Packed, packed_of
+from p2pledger.market.index import run_writer, upgrade
+from p2pledger.market.index.legacy_layer import LegacyLayer
+from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.reader import (
-    ADDED_TABLES,
     APPLICATION_ID,
-    CHUNK_ENTRIES,
     INDEX_FILE,
     INDEX_FORMAT,
     MOST_IN_BLOCK,
     PLACE_BYTES,
-    RECENT,
     RECENT_MARK,
-    ROOTS,
-    SUBTREES,
     IndexReader,
     PastState,
-    first_bits,
     told,
     unfit,
 )
+from p2pledger.market.index.runs import merged
 from p2pledger.primitives.codec import Value, encode_own
-from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History
+from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 
@@ -73,30 +65,26 @@ _BITS: Final = (8, 12, 16)
 merged, because that would delay event streams."""
 _CHECKPOINT_PAGES: Final = 4_000
 _WRITER_CACHE_KIB: Final = 16_384
-"""Rows are inserted in key order, so a write seldom returns to a page."""
-_FIRST_SEGMENT: Final = 256
-"""The number of the first segment that is not the first of its table."""
-_VERSIONS_PER_ROW: Final = 5
-_SPARE_VERSIONS: Final = 4_096
-"""A segment ends when it holds ``_VERSIONS_PER_ROW`` versions for each current row, and this many more."""
-_COMPRESSED_FROM: Final = 700
-_CAUSES_COMPRESSED_FROM: Final = 200
-"""Bytes of entries and of their causes from which they are compressed: a longer row would take a page of its own."""
+_MAX_SUBTREES: Final = 1_024
+"""About as many as a market has. It only decides when their segment ends."""
 _RECENT_MS: Final = 3_600_000
 """For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
 _PRUNED_BLOCKS: Final = 64
 _PRUNED_ROWS: Final = 20_000
 """The most that one step of pruning deletes."""
+_UNLISTED: Final = f"""
+SELECT listed, (SELECT total(length(ids)) / 32 FROM blocks WHERE height > listed)
+    + (SELECT total(length(data)) / {PLACE_BYTES} FROM gathered)
+FROM (SELECT coalesce(max(height), 0) AS listed FROM runs)
+"""
 _TABLES: Final = """
 CREATE TABLE meta (name TEXT PRIMARY KEY, value BLOB NOT NULL);
 CREATE TABLE blocks (
     height INTEGER PRIMARY KEY, id BLOB NOT NULL, time_ms INTEGER NOT NULL,
     ids BLOB NOT NULL, codes BLOB NOT NULL, rules BLOB NOT NULL);
-CREATE TABLE entries (
-    account BLOB NOT NULL, height INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (account, height)) WITHOUT ROWID;
-CREATE TABLE rows (
-    tbl INTEGER NOT NULL, key BLOB NOT NULL, height INTEGER NOT NULL, value BLOB, PRIMARY KEY (tbl, key, height)
-) WITHOUT ROWID;
+CREATE TABLE headers (
+    height INTEGER PRIMARY KEY, header BLOB NOT NULL, certificate BLOB NOT NULL, retirement BLOB NOT NULL);
+CREATE TABLE gathered (height INTEGER PRIMARY KEY, data BLOB NOT NULL);
 CREATE TABLE runs (run INTEGER PRIMARY KEY, bits INTEGER NOT NULL, height INTEGER NOT NULL);
 CREATE TABLE places (
     run INTEGER NOT NULL, list INTEGER NOT NULL, data BLOB NOT NULL, PRIMARY KEY (run, list)) WITHOUT ROWID
@@ -143,47 +131,45 @@ class Index(IndexReader):
             for pragma in (
                 "journal_mode = WAL",
                 "synchronous = NORMAL",
+                "secure_delete = OFF",  # Some builds would overwrite the pages of each merged run.
                 f"cache_size = -{_WRITER_CACHE_KIB}",
                 f"wal_autocheckpoint = {_CHECKPOINT_PAGES}",
             ):
                 writer.execute(f"PRAGMA {pragma}")
             self._writer = writer
+        self._queries = Queries(writer, path)
+        self._forget_cached()
         with self._transaction():
-            if not writer.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]:
-                for table in _TABLES.split(";"):
+            [found] = writer.execute("PRAGMA user_version").fetchone()
+            if found != INDEX_FORMAT:
+                for table in f"{'' if found else _TABLES};{run_writer.TABLES}".split(";"):
                     writer.execute(table)
-                writer.execute("INSERT INTO meta VALUES ('network_id', ?)", (network_id,))
+                writer.execute("INSERT OR IGNORE INTO meta VALUES ('network_id', ?)", (network_id,))
+                writer.execute("INSERT INTO meta SELECT 'flushed', coalesce(max(height), -1) FROM blocks")
+                if found:
+                    upgrade.upgrade(self._queries, found, self._runs)
                 writer.execute(f"PRAGMA application_id = {APPLICATION_ID}")
-            if writer.execute("PRAGMA user_version").fetchone()[0] != INDEX_FORMAT:
-                self._migrate()
+                writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+        migrated = self._queries.rows("SELECT value FROM meta WHERE name = 'migrated'")
+        self._legacy = (LegacyLayer(self._queries), migrated[0][0]) if migrated else None
+        """The tables of an earlier format, and the last height in them."""
 
-    def _migrate(self) -> None:
-        """Bring the tables of format 2 to this format. Its blocks get no headers and no marks.
+    @cached_property
+    def _runs(self) -> run_writer.RunWriter:
+        return run_writer.RunWriter(self._queries)
 
-        Business causes need the blocks to be executed again, so the index process adds them later (``add_causes``).
-        """
-        write = self._writer
-        for table in ADDED_TABLES:
-            write.execute(f"CREATE TABLE {table}")
-        write.execute("CREATE INDEX entries_by_height ON entries (height)")
-        write.execute("CREATE INDEX executions_by_height ON executions (height)")
-        write.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
-        write.execute("ALTER TABLE entries ADD COLUMN causes BLOB")
-        write.execute("INSERT INTO meta SELECT 'explained', 0 FROM entries LIMIT 1")
-        write.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
+    def _forget_cached(self) -> None:
+        vars(self).pop("_runs", None)
+        self._unlisted: tuple[int, int] | None = None
+        """The height of the newest run of places, and the number of transactions and marks above it."""
 
     def add_causes(self, blocks: Mapping[int, Mapping[bytes, Sequence[Value]]], height: int) -> None:
         """Store the ``History.causes`` of migrated blocks, and record that the migration has reached a height."""
         is_done = height + 1 >= self.marked_from
         with self._transaction():
-            self._writer.executemany(
-                "UPDATE entries SET causes = ? WHERE account = ? AND height = ?",
-                [
-                    (_packed_causes(own), account, at)
-                    for at, causes in blocks.items()
-                    for account, own in causes.items()
-                ],
-            )
+            for at, causes in blocks.items() if self._legacy else ():
+                for account, own in causes.items():
+                    LegacyLayer(self._queries).add_causes(at, account, own)
             self._writer.execute("DELETE FROM meta WHERE name = 'explained'")
             if not is_done:
                 self._writer.execute("INSERT INTO meta VALUES ('explained', ?)", (height,))
@@ -196,6 +182,7 @@ class Index(IndexReader):
                 yield
                 self._writer.execute("COMMIT")
             except BaseException:
+                self._forget_cached()
                 if self._writer.in_transaction:
                     self._writer.execute("ROLLBACK")
                 raise
@@ -211,122 +198,66 @@ class Index(IndexReader):
     def write(self, histories: Sequence[History]) -> None:
         """The next blocks, all or none. StorageFailed where the disk does not take them."""
         assert self.height in (-1, histories[0].height - 1), "a block is missing"
+        packed = [packed_of(history) for history in histories]
         with self._transaction():
-            self._write_entries(histories)
-            self._write_rows(histories)
-            self._write_blocks(histories)
-            self._forget_recent(histories[-1].time_ms - _RECENT_MS)
+            self._write_blocks(histories, packed)
+            if self._write_records(histories, packed):
+                self._forget_recent(histories[-1].time_ms - _RECENT_MS)
+
+    def _write_records(self, histories: Sequence[History], packed: Sequence[Packed]) -> bool:
+        """Return whether the log was flushed."""
+        spaces: defaultdict[int, list[bytes]] = defaultdict(list)
+        counts = {ROOTS: ROOTS, SUBTREES: _MAX_SUBTREES}
+        for history, own in zip(histories, packed, strict=True):
+            for space, records in own.parts.items():
+                spaces[space].append(records)
+            if own.journal:
+                spaces[JOURNAL].append(own.pieces())
+            if history.tables:
+                tables = sorted(history.tables)
+                roots = [core.pack_record(bytes([table]), history.height, root) for table, root, _ in tables]
+                spaces[ROOTS].append(b"".join(roots))
+                counts |= {table: count for table, _, count in tables}
+        if VIEW_INDEX_TABLE in counts:
+            counts[RECENT] = counts[VIEW_INDEX_TABLE]
+        first, last = histories[0].height, histories[-1].height
+        recent = merged([*spaces.pop(RECENT, ()), core.pack_record(RECENT_MARK, last, b"")], core.NEWEST_VERSIONS)
+        parts = [(RECENT, recent), *((space, merged(spaces.pop(space))) for space in list(spaces))]
+        return self._runs.append(first, last, parts, counts)
 
     def _forget_recent(self, before_ms: int) -> None:
         """Delete the segments of ``RECENT`` that had ended by a block time."""
         needed = (
-            "SELECT max(after) FROM segments LEFT JOIN blocks ON height = after "
-            "WHERE tbl = ?1 AND coalesce(time_ms, 0) < ?2"
+            "SELECT max(last) FROM sorted_runs LEFT JOIN blocks ON height = last "
+            "WHERE space = ? AND is_base AND coalesce(time_ms, 0) < ?"
         )
-        old = f"SELECT segment FROM segments WHERE tbl = ?1 AND after < ({needed})"
-        for ended in self._writer.execute(old, (RECENT, before_ms)).fetchall():
-            self._writer.execute("DELETE FROM rows WHERE tbl = ?", ended)
-            self._writer.execute("DELETE FROM segments WHERE segment = ?", ended)
+        [(base,)] = self._queries.rows(needed, RECENT, before_ms)
+        if base is not None and self._runs.discard_before(RECENT, base):
+            while self._runs.delete_discarded():
+                pass
 
-    def _write_entries(self, histories: Sequence[History]) -> None:
-        entries = [
-            (account, history.height, _packed(encode_own(found)), _packed_causes(history.causes.get(account)))
-            for history in histories
-            for account, found in history.entries.items()
-        ]
-        self._writer.executemany("INSERT INTO entries VALUES (?, ?, ?, ?)", sorted(entries))
-        chunks = [
-            (stream, history.height, at + len(chunk), _packed(encode_own(chunk)))
-            for history in histories
-            for stream, found in history.executions.items()
-            for at in range(0, len(found), CHUNK_ENTRIES)
-            for chunk in [found[at : at + CHUNK_ENTRIES]]
-        ]
-        self._writer.executemany("INSERT INTO executions VALUES (?, ?, ?, ?)", chunks)
-
-    def _write_rows(self, histories: Sequence[History]) -> None:
-        """Insert the versions in key order over all blocks, so that each page is written once."""
+    def _write_blocks(self, histories: Sequence[History], packed: Sequence[Packed]) -> None:
         write = self._writer
-        newest = "SELECT tbl, max(segment), versions FROM segments GROUP BY tbl"
-        segments: dict[int, tuple[int, int]] = {table: (number, size) for table, number, size in write.execute(newest)}
-        waiting: defaultdict[int, list[tuple[bytes, int, bytes | None]]] = defaultdict(list)
-
-        def flush(table: int) -> int:
-            segment, versions = segments.get(table, (table, 0))
-            rows = sorted(waiting.pop(table, ()), key=itemgetter(0))
-            # sqlite3 binds a bytearray or a number at once, and looks for an adapter for each bytes or None.
-            bound = [(bytearray(key), height, 0 if row is None else bytearray(row)) for key, height, row in rows]
-            write.executemany(f"INSERT INTO rows VALUES ({segment}, ?, ?, nullif(?, 0))", bound)
-            write.execute("INSERT OR IGNORE INTO segments VALUES (?, ?, -1, 0)", (segment, table))
-            write.execute("UPDATE segments SET versions = ? WHERE segment = ?", (versions + len(rows), segment))
-            return segment
-
-        recent: dict[bytes, bytes | None] = {RECENT_MARK: b""}
-        recent_count = None
-        for history in histories:
-            height = history.height
-            for table, group in groupby(history.rows, itemgetter(0)):
-                rows = [(key, height, value) for _, key, value in group]
-                if table == VIEW_INDEX_TABLE:
-                    recent.update((key, value) for key, _, value in rows if key[0] in VIEW_INDEX_KINDS)
-                    rows = [row for row in rows if row[0][0] not in VIEW_INDEX_KINDS]
-                waiting[table] += rows
-            waiting[ROOTS] += [(bytes([table]), height, root) for table, root, _ in history.tables]
-            if history.subtrees:
-                waiting[SUBTREES] += [(key, height, hashes) for key, hashes in history.subtrees]
-            counts = {ROOTS: ROOTS, SUBTREES: ROOTS} | {table: count for table, _, count in history.tables}
-            recent_count = counts.get(VIEW_INDEX_TABLE, recent_count)
-            if history is histories[-1]:
-                waiting[RECENT] = [(key, height, value) for key, value in recent.items()]
-                counts |= {} if recent_count is None else {RECENT: recent_count}
-            for table, count in counts.items():
-                versions = segments.get(table, (table, 0))[1] + len(waiting.get(table, ()))
-                if versions > _VERSIONS_PER_ROW * count + _SPARE_VERSIONS:
-                    segments[table] = self._begin_segment(table, flush(table), height)
-        for table in sorted(waiting):
-            flush(table)
-
-    def _begin_segment(self, table: int, old: int, height: int) -> tuple[int, int]:
-        """Copy the current rows of a segment into a new one. Return its number and its size."""
-        write = self._writer
-        [segment] = write.execute("SELECT max(?, max(segment) + 1) FROM segments", (_FIRST_SEGMENT,)).fetchone()
-        current = "SELECT ?, key, max(height), value FROM rows WHERE tbl = ? GROUP BY key HAVING value IS NOT NULL"
-        copied = write.execute(f"INSERT INTO rows {current}", (segment, old)).rowcount
-        write.execute("INSERT INTO segments VALUES (?, ?, ?, ?)", (segment, table, height, copied))
-        return segment, copied
-
-    def _write_blocks(self, histories: Sequence[History]) -> None:
-        write = self._writer
-        [listed] = write.execute("SELECT coalesce(max(height), 0) FROM runs").fetchone()
-        [gathered] = write.execute(
-            "SELECT (SELECT total(length(ids)) / 32 FROM blocks WHERE height > ?) + total(length(data)) / ? "
-            "FROM gathered",
-            (listed, PLACE_BYTES),
-        ).fetchone()
-        for history in histories:
+        listed, gathered = self._unlisted or write.execute(_UNLISTED).fetchone()
+        for history, own in zip(histories, packed, strict=True):
             height, rules = history.height, encode_own(tuple(history.rules.items()))
             block = (height, history.id, history.time_ms, history.ids, history.codes, rules)
             write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?)", block)
             if history.header:
                 header = (height, history.header, history.certificate, history.retirement)
                 write.execute("INSERT INTO headers VALUES (?, ?, ?, ?)", header)
-            if history.marks:
-                first = height * MOST_IN_BLOCK
-                places = b"".join([mark + (first + number).to_bytes(8, "big") for mark, number in history.marks])
-                write.execute("INSERT INTO gathered VALUES (?, ?)", (height, places))
-            gathered += len(history.ids) // 32 + len(history.marks)
+            if own.places:
+                write.execute("INSERT INTO gathered VALUES (?, ?)", (height, own.places))
+            gathered += len(history.ids) // 32 + len(own.places) // PLACE_BYTES
             if gathered >= _GATHERED or height - listed >= _GATHERED:  # Empty blocks must not pile up either.
                 self._add_run(listed, height)
                 gathered, listed = 0, height
+        self._unlisted = listed, gathered
 
     def _add_run(self, listed: int, height: int) -> None:
         """Make a run of the transactions and marks above the height ``listed``, and merge runs if there are many."""
         gathered = self._writer.execute("SELECT height, ids FROM blocks WHERE height > ?", (listed,))
-        places = [
-            ids[32 * index : 32 * index + 8] + (at * MOST_IN_BLOCK + index).to_bytes(8, "big")
-            for at, ids in gathered
-            for index in range(len(ids) // 32)
-        ]
+        places = [_places_of(ids, at) for at, ids in gathered if ids]
         places += [data for (data,) in self._writer.execute("SELECT data FROM gathered")]
         self._writer.execute("DELETE FROM gathered")
         self._write_run(_BITS[0], height, [b"".join(places)])
@@ -347,15 +278,8 @@ class Index(IndexReader):
         """``parts`` are places, each with all of some lists."""
         run = self._writer.execute("INSERT INTO runs (bits, height) VALUES (?, ?)", (bits, height)).lastrowid
         for part in parts:
-            places = sorted([part[at : at + PLACE_BYTES] for at in range(0, len(part), PLACE_BYTES)])
-            rows, start = [], 0
-            while start < len(places):
-                number = first_bits(places[start]) >> (16 - bits)
-                # Behind all places of this list, and before those of the next.
-                end_bits = ((number + 1) << (16 - bits)) - 1
-                end = bisect_left(places, end_bits.to_bytes(2, "big") + b"\xff" * PLACE_BYTES, start)
-                rows.append((run, number, bytearray().join(places[start:end])))
-                start = end
+            # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
+            rows = [(run, number, bytearray(places)) for number, places in core.sort_places(part, bits)]
             self._writer.executemany("INSERT INTO places VALUES (?, ?, ?)", rows)
 
     # --- pruning ------------------------------------------------------------------------------------------------------
@@ -370,28 +294,14 @@ class Index(IndexReader):
             if first < base:
                 first = min(base, first + _PRUNED_BLOCKS)
                 self._writer.execute("INSERT OR IGNORE INTO meta VALUES ('pruned', x'01')")
-                for table in ("blocks", "headers", "entries", "executions"):
+                for table in ("blocks", "headers"):
                     self._writer.execute(f"DELETE FROM {table} WHERE height < ?", (first,))
+                if self._legacy:
+                    self._legacy[0].prune_events(first)
                 return True
-            return self._prune_segment(first) or self._prune_run(first)
-
-    def _prune_segment(self, base: int) -> bool:
-        write = self._writer
-        [segment] = write.execute(
-            "SELECT min(segment) FROM segments JOIN "
-            "(SELECT tbl, max(after) AS needed FROM segments WHERE after <= ? GROUP BY tbl) USING (tbl) "
-            "WHERE after < needed",
-            (base,),
-        ).fetchone()
-        if segment is None:
-            return False
-        last = "SELECT key, height FROM rows WHERE tbl = ? ORDER BY key, height LIMIT 1 OFFSET ?"
-        if end := write.execute(last, (segment, _PRUNED_ROWS)).fetchone():
-            write.execute("DELETE FROM rows WHERE tbl = ? AND (key, height) < (?, ?)", (segment, *end))
-        else:
-            write.execute("DELETE FROM rows WHERE tbl = ?", (segment,))
-            write.execute("DELETE FROM segments WHERE segment = ?", (segment,))
-        return True
+            if self._legacy and self._legacy[0].prune_rows(first, is_needed=first <= self._legacy[1]):
+                return True
+            return self._runs.prune(first) or self._prune_run(first)
 
     def _prune_run(self, base: int) -> bool:
         """The newest run stays: its height says where the gathered transactions begin."""
@@ -406,17 +316,21 @@ class Index(IndexReader):
 
     def shrink(self) -> None:
         """Return the free pages to the file system. This needs free space for twice the remaining data."""
+        with self._transaction():
+            self._runs.flush()
         with told(self.path):
             self._writer.execute("VACUUM")
             self._writer.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
-def _packed(data: bytes, compressed_from: int = _COMPRESSED_FROM) -> bytes:
-    return zlib.compress(data, 1) if len(data) >= compressed_from else data
-
-
-def _packed_causes(causes: Sequence[Value] | None) -> bytes | None:
-    return _packed(encode_own(causes), _CAUSES_COMPRESSED_FROM) if causes else None
+def _places_of(ids: bytes, height: int) -> bytes:
+    """Return the places of a block's transactions."""
+    first, count = height * MOST_IN_BLOCK, len(ids) // 32
+    places, positions = array("Q", bytes(PLACE_BYTES * count)), array("Q", range(first, first + count))
+    if sys.byteorder == "little":
+        positions.byteswap()
+    places[::2], places[1::2] = array("Q", ids)[::4], positions
+    return places.tobytes()
 
 
 def remove_index(folder: Path) -> None:

@@ -22,7 +22,7 @@ from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.features.settlement.feature import SETTLEMENT
 from p2pledger.market.history.by_account import first_history, history_of
-from p2pledger.market.index.reader import RECENT, IndexReader
+from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.reasons import Reason
@@ -38,6 +38,7 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.schema.forms import reader_of
 from tests.engine.storage import workload
+from tests.market.index.contents import content, small_runs
 from tests.market.walk import stage
 from tests.market.walk.walker import walk
 
@@ -82,7 +83,8 @@ def chain() -> Chain:
 
 
 @pytest.fixture
-def index(chain: Chain, tmp_path: Path) -> Iterator[Index]:
+def index(chain: Chain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Index]:
+    small_runs(monkeypatch)
     made = Index(tmp_path, NETWORK)
     made.write([chain.first])
     for start in range(0, len(chain.histories), 7):
@@ -253,17 +255,11 @@ def test_transactions_are_found_however_often_their_lists_were_merged(tmp_path: 
 
 
 def test_an_index_that_is_made_anew_is_the_same(chain: Chain, index: Index) -> None:
-    def content() -> list[str]:
-        with sqlite3.connect(index.path) as file:
-            # The rows of RECENT depend on which blocks were written together.
-            starts = tuple(f'INSERT INTO "{table}" VALUES({RECENT},' for table in ("rows", "segments"))
-            return [line for line in file.iterdump() if not line.startswith(starts)]
-
-    before = content()
+    before = content(index)
     index.clear()
     assert index.height == -1
     index.write([chain.first, *chain.histories])
-    assert content() == before
+    assert content(index) == before
 
 
 def test_others_read_along(chain: Chain, index: Index) -> None:

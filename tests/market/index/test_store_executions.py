@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from p2pledger.market.index.reader import CHUNK_ENTRIES
+from p2pledger.market.index.layer import CHUNK_ENTRIES
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.responses.history import History
 from p2pledger.primitives.responses.storage import Pruned

@@ -1,16 +1,22 @@
-"""An index under constant turnover: its cost does not grow with its age, it can be pruned, and format 2 opens whole."""
+"""An index under constant turnover: its cost does not grow with its age, it can be pruned, and old formats open."""
 
 import random
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from p2pledger.market.index.reader import INDEX_FILE, RECENT, IndexReader
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.market.history.packed import RECENT
+from p2pledger.market.index import packed_layer, run_writer
+from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History
 from p2pledger.primitives.responses.storage import Pruned
+from tests.market.index.contents import content, rewrite_as_legacy, small_runs
 
 NETWORK, ACCOUNT, TABLE = b"\7" * 8, b"\1" * 32, 30
 PAGE = bytes([VIEW_INDEX_KINDS[0]]).ljust(81, b"\0")
@@ -39,14 +45,15 @@ class Turnover:
                 keys[0],
                 bytes(4),
                 {},
-                {ACCOUNT: [(1, 0, b"x" * height * 20)]},
+                {ACCOUNT: [(1, 1, b"x" * height * 20)]},
             )
             self.histories.append(History(*block, rows, b"header", tables, [(key[:8], 5) for key in keys[1:]]))
         return self.histories[-count:]
 
 
 @pytest.fixture
-def made(tmp_path: Path):
+def made(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr(run_writer, "_LOG_BYTES", 1)
     turnover = Turnover()
     with closing(Index(tmp_path, NETWORK)) as index:
         index.write(turnover.histories)
@@ -77,9 +84,11 @@ def check(turnover: Turnover, index: IndexReader, first: int = 0) -> None:
 def test_segments_give_every_state_and_bound_what_a_scan_passes(made) -> None:
     turnover, index = made
     check(turnover, index)
-    assert asked(index, f"SELECT count(*) FROM segments WHERE tbl = {TABLE}") > 3
-    largest = asked(index, "SELECT max(size) FROM (SELECT count(*) AS size FROM rows GROUP BY tbl)")
-    assert largest < 6 * NEW_ROWS * LIFETIME + 4_096 + 1
+    runs = f"FROM sorted_runs WHERE space = {TABLE}"
+    assert asked(index, f"SELECT count(*) {runs} AND is_base") > 3
+    segments = f"SELECT records, sum(is_base) OVER (ORDER BY last, is_base) AS segment {runs}"
+    largest = asked(index, f"SELECT max(size) FROM (SELECT sum(records) AS size FROM ({segments}) GROUP BY segment)")
+    assert largest <= 5 * NEW_ROWS * LIFETIME + 4_096 + 7 * 3 * NEW_ROWS  # A segment ends with a write.
     for height in (1, 50, 84):
         mark = turnover.added[height + LIFETIME - 1][1][:8]
         assert index.marks(mark) == [(mark, height, 5)]
@@ -96,10 +105,10 @@ def test_old_indexes_of_views_are_deleted_and_no_reader_takes_them_for_empty(mad
     turnover, index = made
     past = index.at(84)
     assert past.get(VIEW_INDEX_TABLE, PAGE)
-    monkeypatch.setattr("p2pledger.market.index.store._SPARE_VERSIONS", 0)
+    monkeypatch.setattr(run_writer, "_SPARE_VERSIONS", 0)
     for _ in range(12):
         index.write(turnover.blocks(1))
-    assert asked(index, f"SELECT count(*) FROM segments WHERE tbl = {RECENT}") <= 2
+    assert asked(index, f"SELECT count(*) FROM sorted_runs WHERE space = {RECENT} AND is_base") <= 2
     with pytest.raises(Pruned):
         past.scan(VIEW_INDEX_TABLE, PAGE[:1])
     assert (index.at(84).get(VIEW_INDEX_TABLE, PAGE), index.at(96).get(VIEW_INDEX_TABLE, PAGE)) == (None, b"96" * 900)
@@ -127,20 +136,103 @@ def test_pruning_keeps_the_rest_and_its_pages_are_used_again(made) -> None:
     assert asked(index, "PRAGMA page_count") < pages * 0.8
 
 
-def test_format_2_is_read_as_it_is_and_migrated_in_place(tmp_path: Path) -> None:
+@pytest.mark.parametrize("found", [2, 5])
+def test_an_old_format_is_read_as_it_is_and_migrated_in_place(tmp_path: Path, found: int, monkeypatch) -> None:
+    small_runs(monkeypatch)
     turnover = Turnover()
     with closing(Index(tmp_path, NETWORK)) as index:
         index.write([turnover.histories[0], *turnover.blocks(9)])
-    with closing(sqlite3.connect(tmp_path / INDEX_FILE)) as file:
-        file.executescript(
-            "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
-            "DROP TABLE executions;"
-            "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
-        )
+    rewrite_as_legacy(tmp_path, NETWORK, found)
     with closing(IndexReader(tmp_path, NETWORK)) as reader:
         check(turnover, reader)
         with closing(Index(tmp_path, NETWORK)) as index:
             assert (index.height, index.notes) == (9, [])
-            index.write(turnover.blocks(25))
+            index.write(turnover.blocks(16))
+            check(turnover, reader)
+            assert reader.marked_from == (10 if found == 2 else 0)
+            for base in (5, 9, 10):
+                while index.prune(base):
+                    pass
+                check(turnover, reader, base)
+                assert bool(asked(index, "SELECT count(*) FROM rows")) == (base <= 9)
+
+
+KILLED_MIGRATION = """
+import os, sys
+from pathlib import Path
+from p2pledger.market.index import store, upgrade
+
+def kill(queries, tables):
+    queries.rows("PRAGMA cache_size = 0")  # The pages so far reach the file.
+    queries.rows("INSERT INTO meta VALUES ('more', zeroblob(100000))")
+    os._exit(9)
+
+upgrade._add_prefix_marks = kill
+store.Index(Path(sys.argv[1]), bytes([7]) * 8)
+"""
+
+
+def test_a_pruned_index_survives_a_crash_in_its_migration(tmp_path: Path) -> None:
+    turnover = Turnover()
+    with closing(Index(tmp_path, NETWORK)) as index:
+        index.write([turnover.histories[0], *turnover.blocks(12)])
+        while index.prune(6):
+            pass
+        before = content(index)
+    rewrite_as_legacy(tmp_path, NETWORK, 5)
+    assert subprocess.run([sys.executable, "-c", KILLED_MIGRATION, tmp_path], check=False).returncode == 9
+    assert (tmp_path / "index.db-wal").stat().st_size > 50_000
+    for opened, found in (IndexReader, 5), (Index, 6):
+        with closing(opened(tmp_path, NETWORK)) as index:
+            assert (asked(index, "PRAGMA user_version"), index.base, index.is_pruned) == (found, 6, True)
+            assert content(index) == before
+
+
+def test_readers_are_not_disturbed_by_flushes_and_merges(tmp_path: Path, monkeypatch) -> None:
+    small_runs(monkeypatch)
+    monkeypatch.setattr(run_writer, "_SPARE_VERSIONS", 10**9)
+    monkeypatch.setattr(packed_layer, "_SORTED_IN_MEMORY", 1_000)
+    turnover = Turnover()
+    with closing(Index(tmp_path, NETWORK)) as index, closing(IndexReader(tmp_path, NETWORK)) as reader:
+        index.write([turnover.histories[0], *turnover.blocks(2)])
+        pages, rows = reader.pages(TABLE, 2), []
+        for height in range(3, 40):
+            rows += next(pages, ()) if height % 4 == 3 else ()
+            index.write(turnover.blocks(1))
+            key, row = next(iter(turnover.states[height].items()))
+            assert reader.row(TABLE, key, height) == row
+        assert asked(index, f"SELECT count(*) FROM sorted_runs WHERE space = {TABLE}") < 12
+        assert asked(index, f"SELECT min(last) FROM sorted_runs WHERE space = {TABLE}") > 2
+        assert rows + [row for page in pages for row in page] == sorted(turnover.states[2].items())
         check(turnover, reader)
-        assert reader.marked_from == 10
+
+
+def test_a_write_that_fails_leaves_nothing_for_the_next_flush(tmp_path: Path) -> None:
+    turnover = Turnover()
+    with closing(Index(tmp_path, NETWORK)) as index, closing(sqlite3.connect(index.path)) as file:
+        index.write([turnover.histories[0], *turnover.blocks(2)])
+        file.execute("CREATE TRIGGER full BEFORE INSERT ON log BEGIN SELECT raise(FAIL, 'full'); END")
+        with pytest.raises(StorageFailed, match="full"):
+            index.write(Turnover().blocks(6)[2:])
+        file.execute("DROP TRIGGER full")
+        index.write(turnover.blocks(1))
+        index.shrink()
+        assert index.at(6).scan(TABLE) == sorted(turnover.states[3].items())
+        check(turnover, index)
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "UPDATE pages SET data = CAST(substr(data, 1, 40) || x'00' || substr(data, 41) AS BLOB)",
+        "UPDATE filters SET bits = zeroblob(length(bits))",
+        "DELETE FROM pages",
+        "DELETE FROM fences",
+    ],
+)
+def test_damaged_runs_are_reported(made, damage: str) -> None:
+    turnover, index = made
+    with closing(sqlite3.connect(index.path)) as file, file:
+        file.execute(damage)
+    with pytest.raises(DamagedStore):
+        index.row(TABLE, turnover.added[-1][0], index.height)

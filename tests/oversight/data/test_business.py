@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import sqlite3
 from collections import Counter
 from contextlib import closing
 from dataclasses import replace
@@ -18,7 +17,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.past import Past
-from p2pledger.market.index.store import INDEX_FILE, Index
+from p2pledger.market.index.store import Index
 from p2pledger.oversight.data.checking import check_part
 from p2pledger.oversight.data.export import export, parts_in
 from p2pledger.oversight.data.source import Selection, Source
@@ -32,6 +31,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
 from tests.market import test_contracts, test_repos, test_servicing
+from tests.market.index.contents import rewrite_as_legacy
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp, leg, salt
@@ -200,13 +200,7 @@ def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resume
     node, old = shutil.copytree(days.directory, tmp_path / "node"), days.ends[0]
     shutil.rmtree(node / INDEX_FOLDER)
     (tmp_path / "old").rename(node / INDEX_FOLDER)
-    with closing(sqlite3.connect(node / INDEX_FOLDER / INDEX_FILE)) as file:
-        assert file.execute("SELECT count(*) FROM segments WHERE after >= 0").fetchone() == (0,)
-        file.executescript(
-            "DROP TABLE segments; DROP TABLE headers; DROP TABLE gathered; DROP INDEX entries_by_height;"
-            "DROP TABLE executions;"
-            "ALTER TABLE entries DROP COLUMN causes; DELETE FROM rows WHERE tbl >= 64; PRAGMA user_version = 2"
-        )
+    rewrite_as_legacy(node / INDEX_FOLDER, load_genesis(node).network_id, 2)
     assert read(days, "trades", last=old, directory=node) == read(days, "trades", last=old)
     genesis, is_left, starts = load_genesis(node), True, 0
     while is_left:

@@ -4,7 +4,6 @@
 """
 
 import shutil
-import sqlite3
 from collections import Counter
 from contextlib import closing
 from fractions import Fraction
@@ -19,13 +18,13 @@ from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Asset, Holding, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.index.past import Past
-from p2pledger.market.index.reader import RECENT
 from p2pledger.oversight.data.rules import load_rules
 from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.sql import Limits, Session
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE
+from tests.market.index.contents import content
 from tests.market.market_world import BOND, account
 from tests.oversight.data.forking import Walked
 from tests.oversight.data.markets import rebuild_index
@@ -88,15 +87,13 @@ def test_every_holding_at_every_height_is_that_of_the_state(walked: Walked, past
 
 
 def test_an_index_that_is_deleted_and_rebuilt_has_the_same_content(walked: Walked, tmp_path: Path) -> None:
-    def content(directory: Path) -> list[str]:
-        with closing(sqlite3.connect(directory / "index" / "index.db")) as file:
-            # The indexes of views are kept for the last block of each write, so they depend on the pace of writing.
-            recent = tuple(f'INSERT INTO "{table}" VALUES({RECENT},' for table in ("rows", "segments"))
-            return [line for line in file.iterdump() if not line.startswith(recent)]
+    def content_of(directory: Path) -> Any:
+        with closing(Past.beside(directory)) as past:
+            return content(past.index)
 
     copy = shutil.copytree(walked.config.directory, tmp_path / "node")
     rebuild_index(copy)
-    assert content(copy) == content(walked.config.directory)
+    assert content_of(copy) == content_of(walked.config.directory)
 
 
 def test_filters_keep_exactly_the_rows_that_are_about_them(past: Past) -> None:

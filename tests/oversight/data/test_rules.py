@@ -1,7 +1,6 @@
 """Audit rules find what was planted, and the exceptions list forgets nothing."""
 
 import shutil
-import sqlite3
 from contextlib import closing
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from p2pledger.oversight.data.exceptions import Acknowledgement, ExceptionsList
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, asset_id
 from tests.cli.commands import Command
+from tests.market.index.contents import falsify
 from tests.oversight.data.markets import BOND, FUND, node_of, rebuild_index
 
 OWN = """
@@ -30,9 +30,8 @@ def test_each_rule_finds_its_case_and_acknowledgements_outlive_the_index(
 ) -> None:
     directory = shutil.copytree(market, tmp_path / "cluster")
     place, own = ("--directory", directory), tmp_path / "own.toml"
-    with closing(sqlite3.connect(node_of(directory) / "index" / "index.db")) as index, index:
-        wrong = int(Table.HOLDINGS), asset_id(BOND) + account_named("auditor"), 9, Holding(0, 5).encode()
-        index.execute("INSERT INTO rows VALUES (?, ?, ?, ?)", wrong)
+    wrong = asset_id(BOND) + account_named("auditor"), 9, Holding(0, 5).encode()
+    falsify(node_of(directory) / "index", Table.HOLDINGS, wrong)
     own.write_text(OWN, "utf-16", newline="\r\n")
     done = p2pledger("audit", "check", "--rules", own, "--as", "auditor", "--json", *place)
     found = {line["rule"]: line["error"] or line["open"] for line in done.values["rules"]}

@@ -10,7 +10,7 @@ from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.market.features.settlement.indexes import open_instructions
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.market.history.subtrees import Top, changed_groups
+from p2pledger.market.history.subtrees import Top, changed_subtrees
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.index import follower
 from p2pledger.market.index.past import Past
@@ -32,7 +32,8 @@ def test_the_stored_top_follows_a_table_that_grows_and_shrinks(table: Table) -> 
             for key in changed:
                 branch.put(table, key, b"row") if size > len(keys) else branch.delete(table, key)
             before, state, keys = state, branch.commit(), (keys + changed)[:size]
-        stored.update(changed_groups(before, state, table, changed))
+        subtrees = changed_subtrees(before, state, table, 1, core.changed_records(before, state, table, 1, b""))
+        stored.update((key, hashed) for key, _, hashed in core.read_records(subtrees))
         if table is Table.INSTRUCTIONS or size > 1_024:
             top = Top(list(stored.items()))
             assert top.root == state.table_root(table)

@@ -13,8 +13,9 @@ from functools import lru_cache
 
 from p2pledger import core
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
+from p2pledger.market.history.packed import ROOTS, SUBTREES
 from p2pledger.market.history.subtrees import Top
-from p2pledger.market.index.reader import ROOTS, SUBTREES, IndexReader
+from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.codec import encode
 
 

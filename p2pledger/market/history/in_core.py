@@ -1,0 +1,180 @@
+"""Hands a block's everyday events to the compiled core (``native/history/``), and returns what it leaves.
+
+The core makes the events and marks of transfers, crossings, ordinary instructions and trading orders. Each other
+movement and instruction comes back with its position, so a rare one does not slow down the rest of its block. The
+result does not depend on how the work is divided: the reference core leaves all of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from struct import Struct, iter_unpack
+from typing import Final, NamedTuple
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.outcome import Outcome
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.features.exchange.rows import finished_order, open_order
+from p2pledger.market.features.programs.bulk import records_in, told_by
+from p2pledger.market.history import marks
+from p2pledger.market.history.packed import Journal
+from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.bulk_tasks import MovedForHolders
+from p2pledger.market.holdings.movement import MovedInBulk, Movement, Note, moved_in_bulk
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
+
+_MOVED: Final = Struct(">IBBB32s16s32s32sQ")
+_WRITTEN: Final = Struct(">IB32s")
+_NO_BUCKET: Final = 255
+"""In a movement that holds the place of other items. Its amount is their number."""
+_NO_TABLE: Final = 255
+_OF_ORDERS: Final = (EnterTradingOrder.code, CancelTradingOrder.code)
+_SCHEDULED: Final = -1
+_OWN: Final = tuple(map(int, marks.OF_INSTRUCTIONS))
+
+
+class Rest(NamedTuple):
+    """The events and marks so far, and what they lack.
+
+    ``report``: as from ``report.told``, each item after its position. ``instructions``: the position of each among the
+    changed ones, and the number of its last writer. ``searched``: the tables whose ``row_marks`` are done.
+    """
+
+    journal: Journal
+    places: bytes
+    report: list[tuple[int, int | None, object]]
+    instructions: list[tuple[int, int]]
+    searched: Collection[int]
+
+
+def events_in_core(
+    header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns], parts: Mapping[int, bytes]
+) -> Rest | None:
+    """``parts`` are the changed records by table. Return None if the core leaves the whole block."""
+    after, told = outcome.version, _Told(header, before, outcome.version)
+    if not all(told.add(index, items) for index, items in _told_in_python(outcome)):
+        return None
+    searched = marks.searched_in_core(parts, (before, after))
+    made = core.block_events(
+        *(before, after, header.height, header.time_ms, list(_plain(outcome, batches))),
+        [*told.moved, *((first, moved) for first, _, moved in outcome.dealings)],
+        [*told.written, *((first, written) for first, written, _ in outcome.dealings)],
+        b"".join(sorted(told.noted)),
+        [parts.get(table, b"") for table in _OWN],
+        [(table, parts[table], skipped) for table, skipped in searched.items()],
+    )
+    if made is None:
+        return None
+    events, postings, places, movements, instructions = made
+    report = [
+        (position, number - 1 if number else None, item)
+        for position, number, moved in movements
+        for item in told.items_of(moved)
+    ]
+    if Table.OFFERS in parts:
+        report += [
+            (0, first + index, Written(Table.OFFERS, key))
+            for first, written, _ in outcome.dealings
+            for index, table, key in _WRITTEN.iter_unpack(written)
+            if table == Table.OFFERS
+        ]
+    return Rest(Journal(events, postings), places, report, list(iter_unpack(">II", instructions)), searched)
+
+
+def _plain(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int, core.Columns, bytes]]:
+    """Yield each batch with codes by which the transactions that ran in Python count as refused."""
+    codes, first = bytearray(outcome.codes), 0
+    for index in outcome.told:
+        codes[4 * index] = 255
+    for columns in batches:
+        yield first, columns, bytes(codes[4 * first : 4 * (first + columns.count)])
+        first += columns.count
+
+
+def _told_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[object]]]:
+    if outcome.due.told:
+        yield None, outcome.due.told
+    yield from outcome.told.items()
+    for first, records in outcome.calls:
+        for index, record in records_in(records):
+            yield first + index, told_by(record)
+
+
+class _Told:
+    """What rules in Python have told, in the core's formats.
+
+    Executions depend on each other, so the core gets all movements of trading orders. Other items get a placeholder.
+    """
+
+    def __init__(self, header: Header, before: core.Version, after: core.Version) -> None:
+        self._time_ms, self._before, self._after = header.time_ms, before, after
+        self._kept: list[list[object]] = []
+        self.moved: list[tuple[int, bytes]] = []
+        self.written: set[tuple[int, bytes]] = set()
+        self.noted: set[bytes] = set()
+
+    def add(self, index: int | None, items: Iterable[object]) -> bool:
+        """Return False if the core cannot follow the block's trading orders."""
+        first = _SCHEDULED if index is None else index
+        kept: list[object] | None = None
+        for item in items:
+            if isinstance(item, MovedInBulk):
+                self.moved.append((first, item.data))
+                kept = None
+            elif isinstance(item, Movement) and self._is_of_order(item):
+                if (packed := _packed(item)) is None:
+                    return False
+                self.moved.append((first, packed))
+                kept = None
+            else:
+                if kept is None:
+                    place = _MOVED.pack(0, 0, _NO_BUCKET, _NO_BUCKET, b"", b"", b"", b"", len(self._kept))
+                    self.moved.append((first, place))
+                    self._kept.append(kept := [])
+                for each in item if isinstance(item, MovedForHolders) else (item,):
+                    kept.append(each)
+                    self._note(first, each)
+        return True
+
+    def items_of(self, moved: core.PlainMovement | bytes) -> Sequence[object]:
+        """Return the items for a movement that the core has left."""
+        if not isinstance(moved, bytes):
+            return [moved]
+        if moved[5] == _NO_BUCKET:
+            return self._kept[_MOVED.unpack(moved)[-1]]
+        return [movement for _, movement in moved_in_bulk(moved)]
+
+    def _note(self, first: int, item: object) -> None:
+        if isinstance(item, Movement):
+            table, key = _NO_TABLE, item.source_spot.reference or item.target_spot.reference
+        elif isinstance(item, Written):
+            table, key = item.table, item.key
+        else:
+            if isinstance(item, Note) and len(item.identifier) == 32:
+                self.noted.add(item.identifier)
+            return
+        if len(key) == 32:
+            self.written.add((first, _WRITTEN.pack(0, table, key)))
+
+    def _is_of_order(self, movement: Movement) -> bool:
+        """Return whether executions follow from a movement, or its business cause from executions."""
+        spot = movement.spot
+        if movement.operation in _OF_ORDERS:
+            return spot.bucket is Bucket.ESCROWED or movement.purpose is None
+        if spot.bucket is not Bucket.ESCROWED or movement.purpose is not None:
+            return False
+        before, after, order = Books(self._before), Books(self._after), spot.reference
+        return any((open_order(before, order), open_order(after, order), finished_order(after, self._time_ms, order)))
+
+
+def _packed(movement: Movement) -> bytes | None:
+    """Return a trading order's movement as the core would have reported it, if that says the same."""
+    if movement.operation not in _OF_ORDERS or movement.purpose is not None:
+        return None
+    packed = _MOVED.pack(
+        *(0, movement.operation, movement.source_spot.bucket, movement.target_spot.bucket, movement.spot.reference),
+        *(movement.asset, movement.source or b"", movement.target or b"", movement.amount),
+    )
+    return packed if [(0, movement)] == list(moved_in_bulk(packed)) else None

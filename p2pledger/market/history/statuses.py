@@ -1,0 +1,121 @@
+"""The events of changed instructions, offers, payments, regulatory orders and escrows, and the accounts concerned."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from operator import itemgetter
+from struct import Struct
+from typing import Any, Final
+
+from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.feature import NotApplicable, StatusEvents
+from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.history import marks
+from p2pledger.market.history.marks import Change
+from p2pledger.primitives.codec import Value, decode_own
+
+_DEALING: Final = 1
+_INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
+"""The core reads a plain number several times faster than a member of ``Table``."""
+_MANY_ROWS: Final = 1_000
+"""The length of one scan."""
+_POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
+_BY, _COUNTERPARTY, _REFERENCE, _LOCKED = itemgetter("by", "counterparty", "reference", "irrevocable")(_POSITIONS)
+_PAIR: Final = _POSITIONS["pair"]
+_LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
+"""The two accounts with which the row of a leg begins."""
+_STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
+_PARTICIPANTS, _AFFIRMED, _IS_PRINCIPAL = itemgetter("participants", "affirmed", "is_principal")(_POSITIONS)
+_STATUSES: Final[dict[tuple[Value, bool, bool], str]] = {}
+"""The status of an instruction, by the few values that decide it."""
+STATUS_EVENTS: Final = {
+    each.row.table: each
+    for feature in FEATURES
+    if not isinstance(feature.statement, NotApplicable)
+    for each in feature.statement
+    if isinstance(each, StatusEvents)
+}
+
+
+def status_entries(
+    table: int, change: Change, writer: int, states: tuple[core.Version, core.Version], books: tuple[Books, Books]
+) -> tuple[list[Value], set[bytes], str]:
+    """Return the entries of a changed row, the accounts concerned, and the row's reference.
+
+    ``writer`` is the number of the last transaction that wrote it. The pairs are before and after the block.
+    """
+    key, _, new = change
+    said = _instruction(change, *states) if table == _INSTRUCTIONS else None
+    reference, statuses, concerned = said or _dealing(STATUS_EVENTS[Table(table)], change, *books)
+    named = [(key, reference)]
+    if statuses[0] != statuses[1] and statuses[0].endswith("(OTHR)") and table == _INSTRUCTIONS and new:
+        named += _unchanged_follower(new, *states)
+    return [(writer, _DEALING, table, *each, *statuses) for each in named], concerned, reference
+
+
+def reference_of(instruction: bytes) -> str:
+    return str(_fields(instruction)[_REFERENCE])
+
+
+def _dealing(events: StatusEvents, change: Change, before: Books, after: Books) -> tuple[str, list[str], set[bytes]]:
+    """Return the reference of a changed row, its status before and after the block, and the accounts concerned."""
+    concerned: set[bytes] = set()
+    statuses, reference = [], ""
+    for data, books in ((change[1], before), (change[2], after)):
+        decoded = None if data is None else events.row.decode(data)
+        counting = decoded
+        if isinstance(decoded, InstructionRow) and not decoded.is_principal:
+            counting = books.row(InstructionRow, decoded.pair) or decoded
+        statuses.append("" if counting is None else events.status(counting))
+        if decoded is not None:
+            reference = getattr(decoded, "reference", "")
+            concerned.update(events.accounts(books, change[0], decoded))
+    return reference, statuses, concerned - {b""}
+
+
+def _fields(row: bytes) -> Any:
+    return decode_own(row, what="row")
+
+
+def _instruction(change: Change, before: core.Version, state: core.Version) -> tuple[str, list[str], set[bytes]] | None:
+    """Like ``_dealing`` for an ordinary instruction, without an object for each row. None for any other.
+
+    An instruction never loses an account, so the state after the block names them all.
+    """
+    key, old, new = change
+    if new is None:
+        return None
+    values = _fields(new)
+    legs = state.scan(_LEGS, key) or (values[_PAIR] and state.scan(_LEGS, values[_PAIR]))
+    participants = state.scan(_AFFIRMATIONS, key)
+    if not 0 < len(legs) < _MANY_ROWS or len(participants) >= _MANY_ROWS:
+        return None
+    statuses = [_status(old, _fields(old), before) if old else "", _status(new, values, state)]
+    concerned = {values[_BY], values[_COUNTERPARTY]}
+    for each, _ in participants:
+        concerned.add(each[32:])
+    for _, leg in legs:
+        concerned.update(_LEG_SIDES(leg))
+    return values[_REFERENCE], statuses, concerned - {b""}
+
+
+def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -> list[tuple[bytes, str]]:
+    """Return the key and reference of a principal's follower if its row is unchanged, as after an affirmation."""
+    pair = _fields(row)[_PAIR]
+    follower = after.get(_INSTRUCTIONS, pair) if pair else None
+    is_unchanged = follower is not None and follower == before.get(_INSTRUCTIONS, pair)
+    return [(pair, _fields(follower)[_REFERENCE])] if follower and is_unchanged else []
+
+
+def _status(row: bytes, values: Any, state: core.Version) -> str:
+    if values[_PARTICIPANTS] > 2 and not values[_IS_PRINCIPAL]:  # Only the principal counts a third party.
+        row = state.get(_INSTRUCTIONS, values[_PAIR]) or row
+        values = _fields(row)
+    lacks_affirmation = values[_IS_PRINCIPAL] and values[_AFFIRMED] != values[_PARTICIPANTS]
+    standing = _STANDING(values), any(values[_LOCKED]), lacks_affirmation
+    if standing not in _STATUSES:
+        _STATUSES[standing] = STATUS_EVENTS[Table.INSTRUCTIONS].status(InstructionRow.decode(row))
+    return _STATUSES[standing]

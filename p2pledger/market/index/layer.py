@@ -1,0 +1,67 @@
+"""The reads that the index's two kinds of storage have in common: ``packed_layer.py`` and ``legacy_layer.py``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Any, Final, NamedTuple, Protocol
+
+CHUNK_ENTRIES: Final = 250
+"""Entries of a stream that are decoded at once, so that a page of a large block does not decode all of it."""
+BEHIND_ALL: Final = b"\xff" * 129
+"""Sorts after every key, since none has more than 128 bytes."""
+
+Version = tuple[bytes, int, bytes | None]
+"""A key, a height, and the row from then on."""
+Chunk = tuple[int, int, Sequence[Any]]
+"""A height, the place of the last of some entries in that block's part of a stream, and these entries."""
+
+
+class Listed(NamedTuple):
+    """An account's entries in one block. ``read`` decodes a slice of them."""
+
+    height: int
+    size: int
+    read: Callable[[slice], Sequence[Any]]
+
+
+class Layer(Protocol):
+    """The methods are those of ``IndexReader``, which checks that the heights are not pruned."""
+
+    def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
+        """Return the height and the value of the newest version."""
+
+    def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]: ...
+
+    def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]: ...
+
+    def versions(self, table: int, keys: Sequence[bytes]) -> list[Version]:
+        """Return the versions of sorted keys in any order, perhaps repeated and with those of other keys."""
+
+    def changes(
+        self, table: int, first: int, last: int, prefix: bytes, *, only_deletions: bool = False
+    ) -> Iterator[tuple[int, bytes, bytes | None]]: ...
+
+    def entries(self, account: bytes, first: int, last: int, *, explained: bool) -> Iterator[Listed]: ...
+
+    def entries_between(
+        self, first: int, last: int, accounts: Collection[bytes] | None, *, explained: bool
+    ) -> Iterator[tuple[int, bytes, Sequence[Any]]]: ...
+
+    def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
+        """Yield the chunks that end after a place."""
+
+    def chunks_before(self, stream: bytes, height: int, place: int, base: int) -> Iterator[Chunk]:
+        """Yield the chunks that may begin before a place, the newest first, down to the height ``base``."""
+
+    def streamed_at(self, prefix: bytes, height: int) -> list[Any]: ...
+
+    def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
+        """Yield (stream, number of entries, height of the last), perhaps several times for a stream."""
+
+
+def with_cause(account: bytes, entry: Sequence[Any], stored: Any) -> tuple[Any, ...]:
+    """Return a movement's entry with the fields of a ``CauseEntry``, from a value of ``History.causes``."""
+    cause, reference, detail, subject, other = (stored, "", "", b"", None) if isinstance(stored, str) else stored
+    if other is None:
+        other = b"" if entry[4] == entry[7] else entry[7] if entry[4] == account else entry[4]
+    return *entry, cause, reference, detail, entry[9] or entry[6] if subject is None else subject, other

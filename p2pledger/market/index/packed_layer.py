@@ -1,0 +1,228 @@
+"""Reads rows, entries and streams from the runs of the index (``runs.py``)."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Collection, Iterator, Sequence
+from functools import partial
+from heapq import merge
+from itertools import chain, groupby
+from operator import itemgetter
+from typing import Any, Final
+
+from p2pledger import core
+from p2pledger.market.history.packed import (
+    JOURNAL,
+    OF_ACCOUNT,
+    OF_STREAM,
+    PIECE_BYTES,
+    PIECE_KEY,
+    POSTINGS,
+    cause_in,
+    decode_events,
+    event_at,
+    offsets_in,
+)
+from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
+from p2pledger.market.index.queries import Queries
+from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, selected, stream_number
+
+_SORTED_IN_MEMORY: Final = 100_000
+"""Records. More are sorted on disk."""
+_WINDOW_BYTES: Final = 32_768
+"""Events that begin within so many bytes of a journal are read together."""
+_EVENT_BYTES: Final = 400
+"""Few events are longer."""
+_DIRECTORY_PAGE: Final = 32
+
+
+class PackedLayer:
+    def __init__(self, queries: Queries) -> None:
+        self._queries, self._runs = queries, Runs(queries)
+
+    # --- rows ---------------------------------------------------------------------------------------------------------
+
+    def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
+        return self._runs.attempt(partial(self._row, table, key, height)) if height >= 0 else None
+
+    def _row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
+        for run in reversed(self._runs.of_state(table, height)):
+            if run.may_have(key) and (
+                found := core.find_record(run.pages(run.seek(key, height), 1)[0][0], key, height)
+            ):
+                return found
+        return None
+
+    def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        found: list[tuple[bytes, bytes]] = []
+        for page in self._current(table, height, start, end, limit):
+            found += page
+            if len(found) >= limit:
+                break
+        return found[:limit]
+
+    def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
+        return self._current(table, height, prefix, prefix + BEHIND_ALL, NEWEST)
+
+    def _current(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> Iterator[list[Any]]:
+        if height >= 0 and limit > 0:
+            selection = Selection(start, end, 0, height, core.CURRENT_ROWS, limit)
+            for records in self._runs.select(partial(self._runs.of_state, table, height), selection):
+                yield [(key, row) for key, _, row in core.read_records(records)]
+
+    def versions(self, table: int, keys: Sequence[bytes]) -> list[Version]:
+        return self._runs.attempt(partial(self._versions, table, keys))
+
+    def _versions(self, table: int, keys: Sequence[bytes]) -> list[Version]:
+        """Each page is read once, however many of the keys it has."""
+        found: list[Version] = []
+        for run in self._runs.of_all(table):
+            at = 0
+            while (at := next((at for at in range(at, len(keys)) if run.may_have(keys[at])), len(keys))) < len(keys):
+                records, until = next(selected([run], Selection(keys[at], END)))
+                start, at = keys[at], bisect_left(keys, until, at)
+                found += core.read_records(core.merge_records([records], *Selection(start, keys[at - 1] + b"\0")))
+        return found
+
+    def changes(
+        self, table: int, first: int, last: int, prefix: bytes, *, only_deletions: bool = False
+    ) -> Iterator[tuple[int, bytes, bytes | None]]:
+        for heights in self._runs.ranges(table, max(first, 0), last):
+            pages = self._records(table, prefix, prefix + BEHIND_ALL, *heights)
+            if only_deletions:
+                pages = ([record for record in page if record[2] is None] for page in pages)
+            found: list[Version] = []
+            for page in pages:
+                found += page
+                if len(found) > _SORTED_IN_MEMORY and heights[0] < heights[1]:
+                    yield from self._queries.by_height(chain([found], pages))
+                    break
+            else:
+                yield from [(height, key, row) for key, height, row in sorted(found, key=itemgetter(1))]
+
+    def _records(self, space: int, start: bytes, end: bytes, first: int, last: int) -> Iterator[list[Any]]:
+        runs = partial(self._runs.of_changes, space, first, last)
+        return map(core.read_records, self._runs.select(runs, Selection(start, end, first, last)))
+
+    # --- events -------------------------------------------------------------------------------------------------------
+
+    def entries(self, account: bytes, first: int, last: int, *, explained: bool) -> Iterator[Listed]:
+        for height, postings in self._postings(OF_ACCOUNT + account, first, last):
+            read = partial(self._entries, _Journal(self, height), account, offsets_in(postings), explained)
+            yield Listed(height, len(postings) // 4, read)
+
+    @staticmethod
+    def _entries(journal: _Journal, account: bytes, offsets: Sequence[int], explained: bool, some: slice) -> list[Any]:
+        events = journal.events(offsets[some])
+        if not explained:
+            return [event[0] for event in events]
+        return [
+            with_cause(account, each[0], cause_in(each, account)) if each[0][1] == 0 else each[0] for each in events
+        ]
+
+    def entries_between(
+        self, first: int, last: int, accounts: Collection[bytes] | None, *, explained: bool
+    ) -> Iterator[tuple[int, bytes, Sequence[Any]]]:
+        found: Iterator[tuple[int, bytes, Any]]
+        if accounts is None:
+            found = self.changes(POSTINGS, first, last, OF_ACCOUNT)
+        else:
+            found = merge(*(self._keyed_postings(OF_ACCOUNT + account, first, last) for account in set(accounts)))
+        for height, own in groupby(found, itemgetter(0)):
+            read = partial(self._entries, _Journal(self, height, is_whole=accounts is None))
+            for _, key, postings in own:
+                yield height, key[1:], tuple(read(key[1:], offsets_in(postings or b""), explained, slice(None)))
+
+    def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
+        for at, postings in self._postings(OF_STREAM + stream, height, NEWEST):
+            journal, offsets = _Journal(self, at), offsets_in(postings)
+            for start in range(0 if at > height else place - place % CHUNK_ENTRIES, len(offsets), CHUNK_ENTRIES):
+                yield journal.chunk(offsets, start)
+
+    def chunks_before(self, stream: bytes, height: int, place: int, base: int) -> Iterator[Chunk]:
+        for at, postings in self._postings(OF_STREAM + stream, base, height, is_backwards=True):
+            journal, offsets = _Journal(self, at), offsets_in(postings)
+            for start in reversed(range(0, len(offsets) if at < height else min(place, len(offsets)), CHUNK_ENTRIES)):
+                yield journal.chunk(offsets, start)
+
+    def streamed_at(self, prefix: bytes, height: int) -> list[Any]:
+        found = self.changes(POSTINGS, height, height, OF_STREAM + prefix)
+        offsets = offsets_in(b"".join([postings or b"" for _, _, postings in found]))
+        return [event[0] for event in _Journal(self, height).events(offsets)]
+
+    def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
+        for heights in self._runs.ranges(POSTINGS, first, last):
+            for page in self._records(POSTINGS, OF_STREAM + prefix, OF_STREAM + prefix + BEHIND_ALL, *heights):
+                yield from ((key[1:], len(postings) // 4, height) for key, height, postings in page)
+
+    def _keyed_postings(self, key: bytes, first: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
+        return ((height, key, postings) for height, postings in self._postings(key, first, last))
+
+    def _postings(
+        self, key: bytes, first: int, last: int, *, is_backwards: bool = False
+    ) -> Iterator[tuple[int, bytes]]:
+        """Yield the height and the postings of each block in which an account or a stream has entries."""
+        with self._queries.lock:
+            if last > self._runs.known:
+                self._runs.refresh()
+            flushed, last = self._runs.flushed, min(last, self._runs.known)
+        stored, logged = self._runs_with(key, first, min(last, flushed), is_backwards), [(flushed + 1, last)]
+        for start, end in chain(logged, stored) if is_backwards else chain(stored, logged):
+            if (start := max(start, first)) <= (end := min(end, last)):
+                found = [
+                    record[1:] for page in self._records(POSTINGS, key, key + b"\0", start, end) for record in page
+                ]
+                yield from reversed(found) if is_backwards else found
+
+    def _runs_with(self, key: bytes, first: int, last: int, is_backwards: bool) -> Iterator[tuple[int, int]]:
+        """Yield the heights of those runs in a range of heights that have a key."""
+        if first > last:
+            return
+        stream, select = stream_number(key), "SELECT first, last FROM directory WHERE stream = ? AND last"
+        for start, end in self._queries.rows(f"{select} > ? ORDER BY last LIMIT 1", stream, last):
+            last = end if start <= last else last
+        sql = f"{select} BETWEEN ? AND ? ORDER BY last {'DESC' if is_backwards else ''} LIMIT {_DIRECTORY_PAGE}"
+        while found := self._queries.rows(sql, stream, first, last):
+            yield from found
+            first, last = (first, found[-1][0] - 1) if is_backwards else (found[-1][1] + 1, last)
+
+    def journal_bytes(self, height: int, start: int, end: int, needed: int) -> bytes:
+        """Return the pieces of a block's journal from ``start`` to ``end``, which must reach the offset ``needed``."""
+        first, last = PIECE_KEY.pack(height, start // PIECE_BYTES), PIECE_KEY.pack(height, (end - 1) // PIECE_BYTES)
+        pages = self._records(JOURNAL, first, last + b"\0", height, height)
+        data = b"".join([piece for page in pages for _, _, piece in page])
+        if start + len(data) < needed:
+            self._queries.require_state(height)
+            raise self._queries.damaged(f"the events of height {height} are incomplete")
+        return data
+
+
+class _Journal:
+    """Reads the events of one block: all at once, or through a window."""
+
+    def __init__(self, layer: PackedLayer, height: int, *, is_whole: bool = False) -> None:
+        self._read, self._height = partial(layer.journal_bytes, height), height
+        self._start, self._data = 0, self._read(0, 1 << 32, 1) if is_whole else b""
+
+    def events(self, offsets: Sequence[int]) -> Sequence[Any]:
+        ordered, encoded = sorted(set(offsets)), []
+        for offset in ordered:
+            at, data = offset - self._start, self._data
+            if at < 0 or (end := at + 4 + int.from_bytes(data[at : at + 4], "big")) > len(data):
+                encoded.append(self._load(offset, ordered[bisect_left(ordered, offset + _WINDOW_BYTES) - 1]))
+            else:
+                encoded.append(data[at + 4 : end])
+        events = decode_events(encoded)
+        return events if ordered == list(offsets) else [*map(dict(zip(ordered, events, strict=True)).get, offsets)]
+
+    def chunk(self, offsets: Sequence[int], start: int) -> Chunk:
+        entries = [event[0] for event in self.events(offsets[start : start + CHUNK_ENTRIES])]
+        return self._height, start + len(entries), entries
+
+    def _load(self, offset: int, last: int) -> bytes:
+        """Move the window to the events from one offset to another, and return the first."""
+        at = offset % PIECE_BYTES
+        self._start, self._data = offset - at, self._read(offset - at, last + _EVENT_BYTES, offset + 4)
+        if (end := offset + 4 + int.from_bytes(self._data[at : at + 4], "big")) > self._start + len(self._data):
+            self._data = self._read(self._start, end, end)
+        return event_at(self._data, at)
