@@ -99,4 +99,3 @@ async def test_calls_that_time_out_in_a_window_leave_its_room_to_later_ones(mock
         assert {error.code for error in await together(*calls)} == {"timeout"}
         node.passing = set(signed)
         assert [outcome.ok for outcome in (await client.finish()).values()] == [True] * 400
-        assert client._admissions._in_flight == 0

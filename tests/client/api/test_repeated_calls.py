@@ -1,13 +1,15 @@
 """A program that repeats a call, or is told that it may, pays once."""
 
 import errno
+import os
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 import p2pledger
-from p2pledger import Reason
+from p2pledger import Ledger, Reason
 from tests.client.api.market_calls import BOND, CASH, bonds, give, local, together
 
 pytestmark = pytest.mark.slow
@@ -20,9 +22,7 @@ def offer(ledger):
 
 async def ledger_with_running_clock(cluster):
     """No two calls are made in the same millisecond."""
-    ledger = await cluster.ledger()
-    ledger._ahead_ms = count().__next__
-    return ledger
+    return Ledger(await cluster.client(), cluster.consortium.member_keys.values(), count().__next__)
 
 
 def let_next_transaction_expire(ledger, other, monkeypatch):
@@ -72,8 +72,8 @@ async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monke
         assert isinstance(second, p2pledger.Outcome), second
 
 
-async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(tmp_path):
-    def full(shared):
+async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(tmp_path, monkeypatch):
+    def full(*arguments):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     async with (
@@ -84,7 +84,7 @@ async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(t
         before = await bonds(ledger, "broker-2")
 
         async def fill_disk():
-            ledger.client._outbox._append = full
+            monkeypatch.setattr("p2pledger.client.api.outbox.os", SimpleNamespace(**{**vars(os), "pwrite": full}))
 
         ledger.client.before_submit = fill_disk
         [result] = await together(give(ledger))
