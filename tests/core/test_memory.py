@@ -315,8 +315,8 @@ def test_runs_of_holders(compiled: ModuleType) -> None:
         savepoint = branch.savepoint()
         counts = [
             branch.record_holders(b"\1" * 32, BOND, (3, 2, 0), b"", 99)[0],
-            branch.pay_holders(bytes(32), CASH, bytes(32), (3, 2, 0), 10**9, b"", 99)[0],
-            branch.convert_holders(outturns, bytes(32), False, b"", 99)[0],
+            branch.pay_holders(bytes(32), CASH, account("issuer"), (3, 2, 0), 10**9, b"", 99)[0],
+            branch.convert_holders(outturns, account("issuer"), False, b"", 99)[0],
         ]
         root = branch.savepoint().root()
         branch.restore(savepoint)
