@@ -124,7 +124,7 @@ def test_sixteen_legs_are_the_most_that_the_core_compares(world: World) -> None:
     assert in_bulk(world, most, "alice")
     assert in_bulk(world, answer(most), "bob")
     assert not in_bulk(world, instruct("alice", legs, "bob"), "alice")
-    assert not in_bulk(world, instruct("bob", dvp(), "alice"), "bob"), "it is compared with that one"
+    assert in_bulk(world, instruct("bob", dvp(), "alice"), "bob"), "it differs from that one by its number of legs"
 
 
 @pytest.mark.parametrize(
