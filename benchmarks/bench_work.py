@@ -48,7 +48,7 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
-from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, SIMPLE_DEALINGS, simple_marks
+from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, MATCH_WORK, SIMPLE_DEALINGS, simple_marks
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import (
     MOST_LEGS,
@@ -91,6 +91,8 @@ from tests.market.walk.walker import Walker
 SALT_MARK = b"a salt of ops."
 """Begins the salts of a template's operations. Each copy replaces it."""
 _SALTS = count_from(1)
+_TABLE_BYTES = 256 * 8
+"""The first table of ``COSTS`` has the charges for the rules in Python."""
 MAKERS = ("csdc", "ccdc", "pboc", "icbc")
 TRADERS = ("alice", "bob", "carol", "broker", "sse")
 
@@ -372,8 +374,8 @@ def slowest_together(world: World, blocks: Sequence[tuple[int, int, list[core.Co
     marks, by_time = simple_marks(world.rules_version), sorted(blocks, key=lambda block: -block[0])
     surcharged = [(count, batches) for _, count, batches in by_time if count and batches[0].work(marks)[0]]
     paid = next(batches for _, count, batches in by_time if not count or not batches[0].work(marks)[0])
-    flood = next(batches for count, batches in surcharged if count > 20)
-    large = next(batches for count, batches in surcharged if count <= 20)
+    flood = next(batches for count, batches in surcharged if count > 8)
+    large = next(batches for count, batches in surcharged if count <= 8)
     pieces = [(maker, each, min(each.count, 256)) for maker, each in zip(MAKERS, flood, strict=False)]
     made = [batch(world, maker, [each.transaction(at) for at in range(count)]) for maker, each, count in pieces]
     made.append(batch(world, "cmbc", [large[0].transaction(0)]))
@@ -410,7 +412,7 @@ def due_settlements() -> Case:
 
 
 def exchange_blocks() -> Iterator[Case]:
-    """Every fill is between two holders that are counted. A match of the block's budget may take as long as a task."""
+    """Every fill is between two holders that are counted. No transaction counts as simple."""
     world = listed()
     world.checked = world.witnessed = False
     world.do([Issue(BOND, ALICE, 10**6), SetHolderRules(account("csdc"), BOND, most_holders=9)], "issuer", "csdc")
@@ -425,7 +427,7 @@ def exchange_blocks() -> Iterator[Case]:
         run = partial(execute_block_in_python, world.version, batches, header=next_header(world), spec=world.spec)
         outcome = run()
         assert not any(outcome.codes), what
-        charged = sum(batches[0].work(COSTS)) + (outcome.due.cost + matches) * DUE_WORK
+        charged = sum(batches[0].work(COSTS[:_TABLE_BYTES])) + outcome.due.cost * DUE_WORK + matches * MATCH_WORK
         return Case(what, fastest_us(run), charged, sum(map(len, signed)))
 
     yield timed_block("256 orders with two fills each", [[each] for each in takers[0]])

@@ -138,7 +138,10 @@ int p2l_holders_admit(struct p2l_conditions *conditions, const struct p2l_holder
     static const uint64_t UNKNOWN[2] = {0, 0};
     struct p2l_books_row *sum, *counts;
     const uint8_t *holder;
-    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts) ||
+    if (!p2l_holder_of(state, target, &holder) || !read_sums(books, state, rules->asset, holder, &sum, &counts))
+        return 0;
+    /* An ask may want more than exists. Only a limit on shares adds the amount up. */
+    if (rules->most_share_ppm != 0 && memcmp(holder, rules->issuer, 32) != 0 &&
         sum->amounts[0] + sum->amounts[1] > UINT64_MAX - amount)
         return 0;
     return check_taker(conditions, rules, holder, UNKNOWN, sum->amounts, counts->amounts, amount, rule) == P2L_REASON_OK;

@@ -45,7 +45,7 @@ MATCH_WORK: Final = 1_000
 """The surcharge for one match in Python. An order that is not simple has paid for its first two."""
 LEG_WORK: Final = 1_000
 """The surcharge for one leg of a settlement with unusually many."""
-SEARCH_STEP_WORK: Final = 25
+SEARCH_STEP_WORK: Final = 50
 """The surcharge for one step of a long search for an instruction's counterpart."""
 MAX_EFFORT: Final = 128 * MATCH_WORK
 """Of these three in one transaction. It bounds the surcharge that exceeds a block's budget."""
@@ -55,7 +55,7 @@ SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
     {**dict.fromkeys(sorted(_PLAIN), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}
 )
 SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
-    {"instruct": 100, "affirm": 100, "settle": 100, "enter_trading_order": 100, "cancel_trading_order": 25}
+    {"instruct": 120, "affirm": 120, "settle": 150, "enter_trading_order": 120, "cancel_trading_order": 25}
 )
 """The groups of rules version 6, with the work of each operation. Both scanners know them. The work covers the worst
 case that bears no surcharge, such as an order with two fills under holder rules and 256 permissions."""

@@ -97,7 +97,7 @@ def test_version_6_adds_two_groups_of_simple_operations(implementation):
     ]
     others = [[order] * 65, [order, PLAIN], [order, allocation], [lock(trade.id, "bob")]]
     columns, _ = implementation.scan_transactions(sent(world, *simple, *others), world.spec.network_id, LIMITS)
-    assert columns.work(costs_in(6))[:7] == [102, 427, 52, 6_402, 390_100, 6_800, 7_600]
+    assert columns.work(costs_in(6))[:7] == [122, 537, 52, 7_682, 390_100, 6_800, 7_600]
     assert columns.work(costs_in(5))[0] == 3_100
     for version, expected in (5, [False] * 8), (6, [True] * 4 + [False] * 4):
         assert columns.work(simple_marks(version)) == [is_simple(each, version) for each in simple + others] == expected
