@@ -235,7 +235,8 @@ class Session:
             else:
                 self._received_s, self._is_testing = self._clock.monotonic_s(), False
                 self._receive(frame)
-                self._drain_queue()
+                if self._queue or self._skip_target or self._highest_seen:  # There has been a gap.
+                    self._drain_queue()
         self.wake()
 
     @property
@@ -440,14 +441,15 @@ class Session:
             number = message.sequence_number
         except Reject:
             return self._fail("MsgSeqNum is missing or malformed")
-        if message.header.get(Tag.BeginString) != self.settings.begin_string:
+        header = message.header.values
+        if header.get(Tag.BeginString) != self.settings.begin_string:
             return self._log_out("Incorrect BeginString")
         if grave := self._identity_fault(message):
             self._reject(message, number, grave)
             return self._log_out(grave.text)
         if self._is_over_quota and message.type not in _UNANSWERED:
             return self.logout(_OVER_QUOTA)
-        is_duplicate = message.header.flag(Tag.PossDupFlag)
+        is_duplicate = header.get(Tag.PossDupFlag) == "Y"
         try:
             if message.type == "4" and not message.flag(Tag.GapFillFlag) and fault is None:
                 return self._skip_to(message.integer(Tag.NewSeqNo), self.next_in)

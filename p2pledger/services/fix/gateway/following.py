@@ -23,7 +23,7 @@ from p2pledger.services.fix.gateway.executions import Execution, LiveExecutions,
 from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
-from p2pledger.services.fix.gateway.records import packed, unpacked
+from p2pledger.services.fix.gateway.records import digest_of_request, packed, unpacked
 from p2pledger.services.fix.gateway.reports import (
     CANCELED,
     EXPIRED,
@@ -53,6 +53,8 @@ _EXEC_TYPES: Final = {
 _LIQUIDITY: Final = {Liquidity.RESTING: "1", Liquidity.INCOMING: "2", Liquidity.AUCTION: "4"}
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
+_NO_MESSAGE: Final = b"lost"
+"""The digest of a recovered request, which no repetition matches."""
 _CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
@@ -110,9 +112,9 @@ class Follower:
                 terms = terms_of(unpacked(request.message))
                 terms[Tag.Account] = before[Tag.Account]
             if terms[Tag.Symbol] == NO_SYMBOL:
-                terms[Tag.Symbol] = execution.book.symbol
+                terms = Message("8", {**terms.values, Tag.Symbol: execution.book.symbol}, terms.header)
         elif request is not None:
-            terms[Tag.ClOrdID] = request.reference
+            terms = Message("8", {**terms.values, Tag.ClOrdID: request.reference}, terms.header)
         elif kind == REPLACED and is_own:
             kind, terms = RESTATED, _terms_on_ledger(execution)
             terms[Tag.ClOrdID], terms[Tag.Account], terms.header = (
@@ -129,7 +131,7 @@ class Follower:
             if execution.reason == Reason.REGISTER_CLOSED:
                 more[Tag.ExecRestatementReason] = _CORPORATE_ACTION
             order.text = wire_text(_why_cancelled(execution))
-        order.terms, order.account = packed(terms), account
+        order.terms, order.account = order.terms if terms is before else packed(terms), account
         _advance(order, execution, kind)
         block = execution.block
         report = with_state(terms, order, kind, execution_id(block.height, execution.number), block.time_ms, more)
@@ -184,6 +186,7 @@ class Follower:
             return False  # Since the loss, the client has used this ClOrdID for another request.
         is_answer = exec_type in (NEW, REPLACED)
         if not (is_answer and request.message and request.state == State.QUEUED):
+            request.digest = digest_of_request(request) if request.message else _NO_MESSAGE
             request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.book.venue.hex()}))
         request.state = State.EXECUTED if is_answer else State.ANSWERED
         request.account, request.record, request.answer = account, execution.order, b""

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import logging
 import re
-from hashlib import sha256
 from operator import ge
 from typing import Final
 
@@ -21,7 +20,7 @@ from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, dr
 from p2pledger.services.fix.gateway.market import account_text
 from p2pledger.services.fix.gateway.orders import check_change, check_order
 from p2pledger.services.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
-from p2pledger.services.fix.gateway.records import packed, unpacked
+from p2pledger.services.fix.gateway.records import digest_of, digest_of_request, packed, unpacked
 from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
 from p2pledger.services.fix.gateway.rows import Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
@@ -29,7 +28,6 @@ from p2pledger.services.fix.message import (
     ROUTING_TAGS,
     BusinessReason,
     BusinessReject,
-    Fields,
     Message,
     Reason,
     Reject,
@@ -53,21 +51,10 @@ _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
 """Of a header field such as SenderSubID, which every report about the request repeats."""
 _LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
-_MAY_CHANGE: Final = tags("TransactTime Text")
-"""Between a request and its repetition."""
 _RESEND_FLAGS: Final = tags("PossDupFlag PossResend")
 _WARNING_SHARE: Final = 0.8
 
 _log: Final = logging.getLogger("p2pledger.fix")
-
-
-def _content(fields: Fields) -> list[tuple[int, object]]:
-    """Return what a repetition must share with its request: each field, in its own entry of a group."""
-    return [
-        item if type(item[1]) is str else (item[0], [*map(_content, item[1])])  # type: ignore[arg-type]
-        for item in sorted(fields.values.items())
-        if item[0] not in _MAY_CHANGE
-    ]
 
 
 def _first_sent_ms(message: Message, now_ms: int) -> int:
@@ -111,11 +98,10 @@ class Intake(Application):
         for tag in ROUTING_TAGS if message.is_routed else ():
             if len(message.header.get(tag)) > _MAX_ROUTE_LENGTH:
                 raise Reject(Reason.VALUE_IS_INCORRECT, tag, f"{named(tag)} has over {_MAX_ROUTE_LENGTH} characters")
-        digest = sha256(repr((message.type, _content(message))).encode()).digest()[:16]
         if (earlier := self._records.named(session.name, kind, reference)) is not None:
-            return self._repeat(earlier, message, is_same=earlier.digest == digest)
+            return self._repeat(earlier, message, is_same=digest_of_request(earlier) == digest_of(message))
         number, at_ms = self._records.next_number(), _first_sent_ms(message, tenant.clock.utc_ms())
-        request = Request(number, tenant.config.comp_id, session.name, +kind, reference, digest, at_ms, packed(message))
+        request = Request(number, tenant.config.comp_id, session.name, +kind, reference, b"", at_ms, packed(message))
         request.type = message.type
         try:
             self._check(request, message, config)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
 from itertools import islice
 from typing import Any, Final
 
@@ -10,6 +11,7 @@ import msgpack
 from p2pledger.engine.storage.errors import WrongStore
 from p2pledger.services.fix.gateway.rows import ORDER_ROW, REQUEST_ROW, Order, Request, Row, Rows, State
 from p2pledger.services.fix.message import Fields, Message
+from p2pledger.services.fix.tags import Tag
 
 _TABLES: Final = """
 gateway_tenants (tenant TEXT PRIMARY KEY, network BLOB, account BLOB) WITHOUT ROWID
@@ -17,6 +19,8 @@ gateway_cursors (tenant TEXT, account BLOB, cursor TEXT, PRIMARY KEY (tenant, ac
 gateway_usage (session TEXT PRIMARY KEY, bytes INTEGER) WITHOUT ROWID
 gateway_replaced (tenant TEXT, current BLOB, first BLOB, PRIMARY KEY (tenant, current)) WITHOUT ROWID"""
 
+_MAY_CHANGE: Final = Tag.TransactTime, Tag.Text
+"""Between a request and its repetition."""
 _ROW_BYTES: Final = 1_024
 """An estimate of a request's other columns, its answer, its order and their indexes."""
 
@@ -39,6 +43,23 @@ def unpacked(data: bytes) -> Message:
     if header or list in map(type, body.values()):
         return Message(kind, body, header)
     return Message.of(kind, body, header)
+
+
+def _content(fields: Fields) -> list[tuple[int, object]]:
+    return [
+        (tag, value if isinstance(value, str) else [*map(_content, value)])
+        for tag, value in sorted(fields.items())
+        if tag not in _MAY_CHANGE
+    ]
+
+
+def digest_of(message: Message) -> bytes:
+    """Hash what a repetition must share with its request: each field, in its own entry of a group."""
+    return sha256(repr((message.type, _content(message))).encode()).digest()[:16]
+
+
+def digest_of_request(request: Request) -> bytes:
+    return request.digest or digest_of(unpacked(request.message))
 
 
 def _request(row: Row | None) -> Request | None:

@@ -64,6 +64,8 @@ MAX_ROUND: Final = 512
 _PATIENCE_S: Final = 3_600.0
 _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
+_DRAFT_S: Final = 1.0
+"""A draft costs a round trip, so later rounds share it. Any refusal ends that, so a new fee fails at most one round."""
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -95,6 +97,8 @@ class Rounds:
     def __init__(self, tenant: Tenant, market: Market, keypair: Keypair, session: str, max_order_age_s: int) -> None:
         self._tenant, self._records, self._market, self._keypair = tenant, tenant.records, market, keypair
         self._session, self._config, self._max_age_s = session, tenant.configs[session], max_order_age_s
+        self._draft: tuple[float, Transaction] | None = None
+        """Until when rounds take their fee and their last valid height from this transaction."""
 
     async def run(self) -> None:
         while True:
@@ -113,7 +117,7 @@ class Rounds:
         oldest = 0
         while True:
             if not (held := self._records.waiting(self._session, State.HELD, MAX_ROUND)):
-                await self._tenant.changed(self._session)
+                await self._tenant.has_held(self._session)
                 continue
             await self._submit(held[:1] if held[0].number == oldest else held)
             oldest = held[0].number
@@ -161,7 +165,9 @@ class Rounds:
     async def _attach_transactions(self, made: Sequence[tuple[Request, Operation]]) -> list[tuple[Request, Refusal]]:
         """Sign each request's operation. Return the requests whose transactions no node would accept."""
         client, operations = self._market.client, [operation for _, operation in made]
-        sign = partial(_signed, await client.draft(operations[:1], self._market.party), operations, self._keypair)
+        if (draft := self._draft) is None or trio.current_time() >= draft[0]:
+            draft = self._draft = trio.current_time() + _DRAFT_S, await client.draft(operations[:1], self._market.party)
+        sign = partial(_signed, draft[1], operations, self._keypair)
         signed = await trio.to_thread.run_sync(sign, abandon_on_cancel=True) if self._keypair.is_external else sign()
         genesis = client.genesis
         columns, faults = core.scan_transactions(signed, genesis.network_id, limits_of(genesis.parameters))
@@ -243,13 +249,18 @@ class Rounds:
         market = self._market
         transactions = [Kept(each.transaction_id, each.signed) for each in signed]
         outcomes = await market.client.submit_kept(transactions, timeout_s=_PATIENCE_S)
-        if any(outcome.code == Reason.IDENTIFIER_USED for outcome in outcomes):
+        if refusals := {outcome.code for outcome in outcomes} - {Reason.OK}:
+            self._draft = None
+        if Reason.IDENTIFIER_USED in refusals:
             await self._wait_for_streams()
         instructions = {
             request.number: await find_instruction(market, request.record or request.target)
             for request, outcome in zip(signed, outcomes, strict=True)
             if request.type == "AE" and outcome.ok
         }
+        open_numbers = [self._records.in_state(self._session, state) for state in (State.SIGNED, State.HELD)]
+        if not any(open_numbers):  # The stream has answered them all.
+            return
         with self._tenant.store.transaction():
             executed_height, unpaid = 0, None
             for number, outcome in zip([each.number for each in signed], outcomes, strict=True):

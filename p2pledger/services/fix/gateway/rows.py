@@ -11,7 +11,7 @@ row. Rows are immutable tuples there, so a reader gets its own copy and a rollba
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, fields
 from enum import IntEnum
 from operator import attrgetter, itemgetter
@@ -33,6 +33,7 @@ _MOVED_AT_ONCE: Final = 2_048
 """Rows that move together share the pages of the indexes. They take about 25 ms."""
 _MAX_JOURNAL_BYTES: Final = 64 * 2**20
 _CACHE_KIB: Final = 65_536
+_ADAPTERS: Final[dict[str, Callable[[Any], object]]] = {"bytes": bytearray, "int": int, "bool": int}
 
 Row: TypeAlias = tuple[Any, ...]
 """The fields of a ``Request`` or an ``Order``."""
@@ -61,7 +62,7 @@ class Request:
     instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
     earlier request of the same round makes that target. ``cause`` and ``text`` explain a refusal, which with
     ``awaits_end`` is sent after the order's last report, and of a held request when its transaction has expired.
-    ``answer`` is kept for a resent request.
+    ``answer`` is kept for a resent request. ``digest`` is empty if ``message`` is the one that was received.
     ``received_ms`` of a message that arrives as a resend is when the client first sent it.
     """
 
@@ -148,10 +149,16 @@ class _Table:
         store.db.execute(f"CREATE TABLE IF NOT EXISTS {name} (number INTEGER PRIMARY KEY, {', '.join(columns[1:])})")
         self.name = name
         self.insert = f"INSERT OR REPLACE INTO {name} VALUES ({', '.join('?' * len(columns))})"
+        self._adapters = [_ADAPTERS.get(str(field.type)) for field in fields(kind)]
         self.rows: dict[int, Row] = {}
         self.entries: dict[int, int] = {}
         self.changed: dict[int, None] = {}
         """The rows that the running transaction has saved, perhaps in a part that was rolled back."""
+
+    def bound(self, numbers: Iterable[int]) -> Iterator[Row]:
+        """Return these rows in the types that sqlite3 binds without looking for an adapter, which takes longer."""
+        columns = zip(self._adapters, zip(*map(self.rows.__getitem__, numbers), strict=True), strict=False)
+        return zip(*[map(adapt, column) if adapt else column for adapt, column in columns], strict=True)
 
 
 class Rows:
@@ -273,7 +280,7 @@ class Rows:
                         del table.entries[number]
                         found.append(number)
         for table, found in zip(self._tables, moved, strict=True):
-            self._db.executemany(table.insert, map(table.rows.__getitem__, sorted(found)))
+            self._db.executemany(table.insert, table.bound(sorted(found)))
         self._db.execute("DELETE FROM gateway_journal WHERE number <= ?", (entry,))
         for number in moved[0]:
             if _PROGRESS(self._requests.rows[number])[0] == _ANSWERED:

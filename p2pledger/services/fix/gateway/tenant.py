@@ -26,6 +26,7 @@ class Tenant:
         self.configs = {each.settings.name: each for each in config.sessions}
         self.sessions: dict[str, Session] = {}
         self._changed: defaultdict[str, trio.Event] = defaultdict(trio.Event)
+        self._held: defaultdict[str, trio.Event] = defaultdict(trio.Event)
 
     def notify(self, session: str) -> None:
         """A session's queue of requests has changed."""
@@ -34,6 +35,10 @@ class Tenant:
 
     async def changed(self, session: str) -> None:
         await self._changed[session].wait()
+
+    async def has_held(self, session: str) -> None:
+        """Wait until the next request of a session is held."""
+        await self._held[session].wait()
 
     def send(self, session: str, message: Message) -> None:
         if session in self.sessions:
@@ -59,6 +64,7 @@ class Tenant:
         request.answer = packed(report) if order is None else b""
         self.records.save(request)
         self.send(request.session, report)
+        self._held.pop(request.session, trio.Event()).set()
         if order is not None:
             self.release(order)
 

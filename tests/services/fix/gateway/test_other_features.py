@@ -141,6 +141,7 @@ async def test_a_request_that_a_restored_store_has_queued_is_not_refused_as_a_du
 
 
 async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_later(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr("p2pledger.services.fix.gateway.rounds._DRAFT_S", 0)
     async with Cluster(
         [VENUE], seed=7, directory=tmp_path / "c", profile="public", engine="simplex", index=True, processes=False
     ) as cluster:

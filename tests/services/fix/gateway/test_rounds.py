@@ -106,3 +106,20 @@ async def test_a_busy_node_pauses_the_connection_and_gets_few_repeats(site, monk
             await one.report(f"N{number}", "0", "0", 0, 1)
     assert max(size for size, _ in refused[1:]) <= MIN_WINDOW
     assert 100 <= refused[-1][1] < 100 + 64
+
+
+async def test_rounds_share_a_draft_until_the_ledger_refuses_something(site, monkeypatch):
+    draft, drafts = Client.draft, []
+
+    async def counted(*arguments):
+        drafts.append(await draft(*arguments))
+        return drafts[-1]
+
+    monkeypatch.setattr("p2pledger.services.fix.gateway.rounds._DRAFT_S", 3_600)
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        with monkeypatch.context() as patch:
+            patch.setattr(Client, "draft", counted)
+            for name, price, status, count in ("A", "9", 0, 1), ("B", "9", 0, 1), ("C", "99", 8, 1), ("D", "9", 0, 2):
+                one.order(name, "buy", 1, price)
+                await one.expect("8", ClOrdID=name, OrdStatus=status)
+                assert len(drafts) == count
