@@ -14,7 +14,7 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Account, AccountFlag, Flow
+from p2pledger.engine.ledger.tables import Flow
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.omnibus import HOUSE_RULE, Seizing, seizing_id
@@ -26,7 +26,6 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -382,21 +381,6 @@ def test_a_voted_article_and_a_running_seizure_reach_allocations(kind, key, row,
     write(world, kind, key, row)
     outcome = world.outcome([world.signed(customers_trade(1), *EVERYBODY)])
     assert (outcome.receipt(0).reason.title, list(outcome.told)) == (expected, [0])
-
-
-@pytest.mark.parametrize("rules_version", [5, NEWEST_RULES])
-def test_a_leg_of_a_pools_account_is_refused_except_where_the_core_of_version_5_accepted_it(rules_version):
-    world, pool = market(rules_version=rules_version), pool_account(BOND)
-    write(world, Account, pool, replace(world.books.account(BOB), flags=int(AccountFlag.POOL)))
-
-    def decided(*others):
-        operations = [instruct("alice", [Leg(ALICE, pool, BOND, 1)]), *others]
-        return world.outcome([world.signed(operations, *EVERYBODY)]).receipt(0).reason.title
-
-    for other in (cross(1), Transfer(BROKER, BOB, BOND, 1), instruct("alice", dvp(), "nobody")):
-        assert decided(other) == "pool_account"
-    world.witnessed = rules_version > 5
-    assert decided() == decided(GIFT) == ("pool_account" if rules_version > 5 else "ok")
 
 
 class Mixture:

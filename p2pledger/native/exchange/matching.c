@@ -13,6 +13,7 @@ int p2l_book_is_usual(const struct p2l_book *book, const struct p2l_order *order
 {
     const struct p2l_state *state = book->dealings->journal.state;
     const uint64_t flags = p2l_account_flags(state, order->account);
+    book->dealings->has_met_new_flags |= (flags & ~(uint64_t)ACCOUNT_OMNIBUS) != 0;
     return book->listing->is_judged && !(flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET)) &&
            !p2l_is_concerned(state, flags, p2l_reserved_asset(book->terms, order->side), order->account, order->account);
 }

@@ -1,4 +1,7 @@
-/* Entering and cancelling trading orders, in the sequence of checks of market/features/exchange/order_rules.py. */
+/* Entering and cancelling trading orders, in the sequence of checks of market/features/exchange/order_rules.py.
+ *
+ * Where surcharges apply, an unusual order goes to Python before anything is refused. Elsewhere its flags are read only when its
+ * units are to move, as in the core of rules version 5 (was_for_python in market/execute.c). */
 
 #include "exchange/matching.h"
 
@@ -50,9 +53,11 @@ void p2l_order_identify(struct p2l_order_operation *operation)
 
 /* Checks -------------------------------------------------------------------------------------------------------- */
 
+/* A refusal that the core of rules version 5 decided too, so it leaves the rule's `reason` empty. */
 static int refuse(struct p2l_exchange *exchange, int reason, const char *rule)
 {
-    return p2l_rule_begin(&exchange->dealings->rule, reason, rule);
+    p2l_rule_add(&exchange->dealings->rule, rule);
+    return reason;
 }
 
 static int is_immediate(uint64_t time_in_force)
@@ -247,6 +252,9 @@ static int match(struct p2l_exchange *exchange, struct p2l_book *book, struct p2
             return P2L_UNDECIDED;
         if (found == 0 || (order->side == SIDE_BUY ? best.price > order->price : best.price < order->price))
             break;
+        if (!exchange->dealings->has_surcharges &&
+            (count == TRADING_MAX_MATCHES || (count >= TRADING_INCLUDED_MATCHES && exchange->matches_left == 0)))
+            return cut_short(exchange, book, order, count);
         if (!p2l_book_load(book, best.id, &resting))
             return P2L_UNDECIDED;
         cost = count < TRADING_INCLUDED_MATCHES ? 0 : match_cost(book, order, &resting);
@@ -295,11 +303,12 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
 {
     struct p2l_book book;
     struct p2l_order order;
+    const int has_surcharges = exchange->dealings->has_surcharges;
     int reason;
     if (!p2l_book_open(exchange, operation->book, &book))
         return P2L_UNDECIDED;
     order_begin(&order, &book, operation);
-    if (!p2l_book_is_usual(&book, &order) || (order.is_by_venue && !may_sign_for(&book, operation)))
+    if ((has_surcharges && !p2l_book_is_usual(&book, &order)) || (order.is_by_venue && !may_sign_for(&book, operation)))
         return P2L_UNDECIDED;
     if (book.terms->is_halted)
         return refuse(exchange, P2L_REASON_BOOK_CLOSED, "halted");
@@ -313,10 +322,12 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
         return reason;
     if (order.price == 0)
         return refuse_terms(&book, operation);
-    if (order.sequence == 0 || (book.dealings->has_surcharges && p2l_book_value(book.terms, order.quantity, order.price) == 0))
+    if (order.sequence == 0 || (has_surcharges && p2l_book_value(book.terms, order.quantity, order.price) == 0))
         return P2L_UNDECIDED;
     if (order.has_replaced && (reason = replace(exchange, &book, &order)) != P2L_REASON_OK)
         return reason;
+    if (!has_surcharges && !p2l_book_is_usual(&book, &order))
+        return P2L_UNDECIDED;
     if ((reason = p2l_book_add(&book, &order)) != P2L_REASON_OK)
         return reason;
     if (!p2l_book_may_fill(&book, &order, 0))
@@ -332,6 +343,7 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
 
 int p2l_order_cancel(struct p2l_exchange *exchange, const struct p2l_order_operation *operation)
 {
+    const int has_surcharges = exchange->dealings->has_surcharges;
     struct p2l_book book;
     struct p2l_order order;
     int reason, is_by_account;
@@ -340,12 +352,14 @@ int p2l_order_cancel(struct p2l_exchange *exchange, const struct p2l_order_opera
     if ((reason = require_open(exchange, operation->old, &order)) != P2L_REASON_OK)
         return reason;
     is_by_account = memcmp(operation->by, order.account, 32) == 0;
-    if (!p2l_book_open(exchange, order.book, &book) || !p2l_book_accepts(&book, &order) ||
+    if (!p2l_book_open(exchange, order.book, &book) || (has_surcharges && !p2l_book_accepts(&book, &order)) ||
         (!is_by_account && memcmp(operation->by, book.terms->venue, 32) != 0))
         return P2L_UNDECIDED;
     if (!book.terms->is_halted && ((reason = require_idle(exchange, &book)) != P2L_REASON_OK ||
                                    (reason = require_unlocked(exchange, &book, &order)) != P2L_REASON_OK))
         return reason;
+    if (!has_surcharges && !p2l_book_accepts(&book, &order))
+        return P2L_UNDECIDED;
     return p2l_book_finish(&book, &order, TRADING_CANCELLED, P2L_REASON_OK,
                            is_by_account || order.is_by_venue ? "" : "by the venue") &&
                    p2l_book_store(&book)

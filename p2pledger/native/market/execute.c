@@ -368,9 +368,13 @@ static uint64_t judged_flags(const struct execution *execution)
     return execution->conditions != NULL ? ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET : 0;
 }
 
-static int check_account(const struct execution *execution, const struct p2l_search *account)
+static int check_account(struct execution *execution, const struct p2l_search *account)
 {
     struct p2l_reader reader;
+    const int reason = check_row(account->value, 0, &reader);
+    if (reason != UNDECIDED)
+        return reason;
+    execution->dealings.has_met_new_flags = 1;
     return check_row(account->value, judged_flags(execution), &reader);
 }
 
@@ -496,7 +500,7 @@ static int place_offer(struct execution *execution, const struct operation *oper
     if (source == NULL)
         return UNDECIDED;
     if (source->amounts[0] < operation->amount)
-        return P2L_REASON_INSUFFICIENT_FREE;
+        return p2l_rule_begin(&execution->dealings.rule, P2L_REASON_INSUFFICIENT_FREE, "");
     if (p2l_shares_check(execution->state, offer->gives, offer->by, source->amounts[0] - operation->amount, NULL) != P2L_REASON_OK)
         return UNDECIDED;
     number = p2l_offers_add(&execution->offers, offer, operation->target);
@@ -510,7 +514,7 @@ static int place_offer(struct execution *execution, const struct operation *oper
     return P2L_REASON_OK;
 }
 
-static int release(struct execution *execution, const struct operation *operation)
+static int release(struct execution *execution, const struct operation *operation, int is_concerned)
 {
     struct p2l_books *books = &execution->books;
     const uint64_t amount = operation->amount;
@@ -519,7 +523,7 @@ static int release(struct execution *execution, const struct operation *operatio
         return UNDECIDED;
     if (lock->amounts[0] < amount)
         return P2L_REASON_INSUFFICIENT_LOCKED;
-    if (check_account(execution, &execution->window.accounts[operation->account_at]) == UNDECIDED)
+    if (is_concerned || check_account(execution, &execution->window.accounts[operation->account_at]) == UNDECIDED)
         return UNDECIDED; /* guards are asked about it, though nobody needs its signature */
     source = p2l_books_read(books, operation->source);
     if (source == NULL || source->amounts[1] < amount)
@@ -552,7 +556,7 @@ static int apply(struct execution *execution, const struct operation *operation)
     struct p2l_asset *asset;
     int reason;
 
-    if (is_concerned && operation->number != TRANSFER && operation->number != LOCK) /* these two may be refused */
+    if (is_concerned && operation->number > RELEASE) /* transfers, locks and releases may be refused */
         return UNDECIDED;
     if (operation->number == ALLOCATE)
         return p2l_allocation_apply(dealings, &terms->allocation);
@@ -586,7 +590,7 @@ static int apply(struct execution *execution, const struct operation *operation)
     if (reason != P2L_REASON_OK)
         return reason;
     if (operation->number == RELEASE)
-        return release(execution, operation);
+        return release(execution, operation, is_concerned);
 
     source = p2l_books_read(books, operation->source);
     if (source == NULL)
@@ -686,7 +690,9 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const stru
 }
 
 /* Python refuses a leg of a pool's account, but the core of rules version 5 accepted it. So the result of such a transaction
- * depends on who decides it, and those that this core left to Python must stay there. */
+ * depends on who decides it, and before GATE_POOLS_HAVE_NO_LEGS this path must decide exactly those that that core did. It knew no
+ * allocations or crossings, none of the refusals that begin a rule, and flagged signers only in dealings.
+ * tests/market/test_bulk_pool_legs.py has its results. */
 static int was_for_python(const struct execution *execution, const struct step *step, uint32_t operation_count)
 {
     const struct window *window = &execution->window;
@@ -697,9 +703,10 @@ static int was_for_python(const struct execution *execution, const struct step *
         if (operation->number == ALLOCATE || operation->number == CROSS)
             return 1;
         has_only_dealings &= is_dealing(operation);
-        flags |= operation_flags(execution, operation);
+        flags |= flags_of(&window->accounts[operation->number == RELEASE ? operation->other_at : operation->account_at]);
     }
-    return execution->dealings.rule.reason != P2L_REASON_OK || (flags != 0 && !has_only_dealings);
+    return execution->dealings.has_met_new_flags || execution->dealings.rule.reason != P2L_REASON_OK ||
+           (flags != 0 && !has_only_dealings);
 }
 
 /* One transaction of the window. P2L_OK: decided, and its code written. */
@@ -772,7 +779,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     execution->dealings.journal.transaction = (uint32_t)(start + index);
     moved = execution->dealings.moved->size;
     p2l_rule_clear(rule);
-    execution->dealings.has_pool_leg = 0;
+    execution->dealings.has_pool_leg = execution->dealings.has_met_new_flags = 0;
     exchange->has_begun_work = 0;
     execution->dealings.is_surchargeable = execution->dealings.has_surcharges && guarding == RULED;
     /* A transaction that is not simple bears a surcharge for any further match. */

@@ -65,6 +65,11 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
     return reader.position == reader.end;
 }
 
+static int read_other(const struct p2l_statement *mine, struct p2l_span row, struct p2l_statement *other)
+{
+    return read_statement(row, other) && other->amount_count <= mine->amounts_max;
+}
+
 static uint8_t *append(uint8_t *out, struct p2l_span span)
 {
     memcpy(out, span.data, span.size);
@@ -168,6 +173,7 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
     mine->size = (size_t)(out - mine->row);
     if (!read_statement((struct p2l_span){mine->row, mine->size}, &mine->says))
         return 0;
+    mine->says.amounts_max = rules_version >= GATE_POOLS_HAVE_NO_LEGS ? UINT64_MAX : P2L_LEGS_MAX; /* see was_for_python */
     mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
     digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
     if (mine->is_ordered) {
@@ -216,7 +222,7 @@ static int find_by_digest(const struct p2l_state *state, const struct p2l_own_st
     for (int i = 0; i < MOST_COUNTERPARTS && p2l_cursor_next(&cursor, &key, &row); i++) {
         struct p2l_statement other;
         int differs;
-        if (!read_statement(row, &other))
+        if (!read_other(&mine->says, row, &other))
             return -1;
         if (!amounts_agree(&mine->says, &other, &apart) || !references_agree(&mine->says, &other))
             continue;
@@ -279,7 +285,7 @@ static int compare_first(const struct p2l_state *state, const uint8_t *prefix, s
         struct p2l_statement other;
         const char *first = NULL;
         int count;
-        if (!read_statement(row, &other))
+        if (!read_other(mine, row, &other))
             return 0;
         count = differences(mine, &other, &first);
         if (count == 0 || (best->differing > 0 && count >= best->differing))
@@ -385,7 +391,7 @@ static int consider(struct search *search, struct p2l_span key, struct p2l_span 
     uint64_t apart = 0;
     if (gap > search->reach || (search->is_found && gap >= search->apart) || !take_step(search))
         return 0;
-    if (!read_statement(row, &other)) {
+    if (!read_other(search->mine, row, &other)) {
         search->has_failed = 1;
         return 0;
     }

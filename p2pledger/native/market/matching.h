@@ -6,7 +6,7 @@
 
 #include "market/instructions.h"
 
-/* Instructions of more legs are left to the rules in Python, and so is whoever meets one. */
+/* Instructions of more legs are left to the rules in Python. */
 enum { P2L_LEGS_MAX = 16, P2L_STATEMENT_MAX = 2 + 34 + P2L_TERMS_MAX + 2 * (34 + 3 + 9 * P2L_LEGS_MAX) };
 
 /* A row of MATCHING: what one side says of a trade. */
@@ -17,6 +17,7 @@ struct p2l_statement {
     struct p2l_span reference, calendar, quantities;
     const uint8_t *securities, *cash;
     uint64_t trade_day, settle_day, tolerance, amounts[P2L_LEGS_MAX], amount_count;
+    uint64_t amounts_max; /* of an own one: whoever meets a statement with more is left to Python */
 };
 
 /* One's own, and where its counterpart waits. It is never copied: what points, points into the row. */

@@ -57,6 +57,7 @@ static int passes_guards(struct p2l_dealings *dealings, const uint8_t *asset, co
     const uint64_t flags = p2l_account_flags(state, giver) | p2l_account_flags(state, taker);
     if (flags & ~(uint64_t)(ACCOUNT_OMNIBUS | ACCOUNT_TRUST_LIMITED | P2L_ACCOUNT_BY_ASSET))
         return 0;
+    dealings->has_met_new_flags |= (flags & P2L_ACCOUNT_BY_ASSET) != 0;
     /* An instruction has used its trust limits when it was matched. An offer and a fill meet them here. */
     if ((flags & ACCOUNT_TRUST_LIMITED) && (operation == TAKE_OFFER || operation == ENTER_TRADING_ORDER) &&
         p2l_trust_check(dealings, asset, taker, amount, NULL) != P2L_REASON_OK)

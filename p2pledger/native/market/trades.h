@@ -22,8 +22,9 @@ struct p2l_dealings {
     struct p2l_calendars calendars;
     uint64_t height, time_ms, rules_version; /* of the block */
     int has_surcharges;                      /* they apply to instructions and trading orders */
-    int has_pool_leg;                        /* the transaction at hand has one, before GATE_POOLS_HAVE_NO_LEGS */
     int is_surchargeable;                    /* and the transaction at hand is simple */
+    int has_pool_leg;                        /* that transaction has one, before GATE_POOLS_HAVE_NO_LEGS */
+    int has_met_new_flags;                   /* it has passed flags that the core of version 5 left to Python */
     struct p2l_moved *moved; /* where movements are told */
     struct p2l_rule rule;    /* of the refusal of the transaction at hand; empty if none is named */
 };
