@@ -152,3 +152,17 @@ int p2l_reference_of(const struct p2l_instruction *row, struct p2l_span *referen
     struct p2l_reader reader = p2l_reader_over(row->statement);
     return p2l_skip_value(&reader, 1) && p2l_span_read(&reader, 1, P2L_CAUSE_TEXT_MAX, reference);
 }
+
+void p2l_load_ahead(const struct p2l_state *state, unsigned table, const uint8_t *const *ids, size_t count, size_t at,
+                    uint8_t other)
+{
+    uint8_t keys[2 * P2L_AHEAD][64] = {{0}};
+    struct p2l_search searches[2 * P2L_AHEAD];
+    const size_t total = other != 0 ? 2 * count : count;
+    for (size_t i = 0; i < total; i++) {
+        memcpy(keys[i], ids[i % count], 32);
+        keys[i][at] = i < count ? 0 : other;
+        searches[i].key = keys[i];
+    }
+    p2l_state_search(state, table, searches, total);
+}

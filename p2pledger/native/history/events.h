@@ -121,6 +121,11 @@ int p2l_span_read(struct p2l_reader *reader, int is_text, size_t most, struct p2
 int p2l_is_money(const struct p2l_state *state, const uint8_t asset[16]);
 struct p2l_instruction;
 int p2l_reference_of(const struct p2l_instruction *row, struct p2l_span *reference);
+/* Loads the paths to two rows of a table for each instruction, many at a time so that their cache misses overlap. Their keys go on
+ * with zeros, and with zeros and `other` at offset `at`. If `other` is 0, there is one row. */
+enum { P2L_AHEAD = 32 };
+void p2l_load_ahead(const struct p2l_state *state, unsigned table, const uint8_t *const *ids, size_t count, size_t at,
+                    uint8_t other);
 
 void p2l_movement_events(struct p2l_events *events);
 int p2l_order_events(struct p2l_events *events);

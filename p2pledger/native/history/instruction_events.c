@@ -97,6 +97,19 @@ static int add_instruction(struct p2l_events *events, const uint8_t key[32], uin
     return 1;
 }
 
+static void load_ahead(const struct p2l_events *events, struct p2l_span changes)
+{
+    const uint8_t *ids[P2L_AHEAD];
+    struct p2l_record record;
+    size_t count = 0;
+    while (count < P2L_AHEAD && p2l_record_next(&changes, &record) > 0 && record.key.size == 32)
+        ids[count++] = record.key.data;
+    p2l_load_ahead(events->before, INSTRUCTIONS, ids, count, 32, 0);
+    p2l_load_ahead(events->after, INSTRUCTIONS, ids, count, 32, 0);
+    p2l_load_ahead(events->after, LEGS, ids, count, 35, 1);
+    p2l_load_ahead(events->after, AFFIRMATIONS, ids, count, 32, 0xff);
+}
+
 /* Marks --------------------------------------------------------------------------------------------------------- */
 
 /* Marks the instructions that one table's rows name. Neighbouring keys have most of their bytes in common, so `absent` remembers
@@ -207,6 +220,8 @@ int p2l_instruction_events(struct p2l_events *events)
         if (!is_touched)
             p2l_events_mark(events, key, P2L_IN_TABLE + INSTRUCTIONS);
         if (parts[0].record.key.data == key) {
+            if (position % P2L_AHEAD == 0)
+                load_ahead(events, parts[0].rest);
             has_deletions |= parts[0].record.value.data == NULL;
             if (!add_instruction(events, key, position, writer)) {
                 uint8_t other[8];

@@ -228,16 +228,31 @@ static void add_settlement(struct p2l_events *events, struct terms *terms, struc
     p2l_move_end(events, &event, move);
 }
 
+/* Returns the first move whose instruction it has not loaded. */
+static size_t load_ahead(const struct p2l_events *events, size_t at)
+{
+    const uint8_t *ids[P2L_AHEAD];
+    size_t count = 0;
+    for (; at < events->move_count && count < P2L_AHEAD; at++)
+        if (events->moves[at].came == BUCKET_SETTLING && (count == 0 || !is_same(ids[count - 1], events->moves[at].reference)))
+            ids[count++] = events->moves[at].reference;
+    p2l_load_ahead(events->after, INSTRUCTIONS, ids, count, 32, 0);
+    p2l_load_ahead(events->after, LEGS, ids, count, 35, 1);
+    return at;
+}
+
 void p2l_movement_events(struct p2l_events *events)
 {
     struct p2l_move *moves = events->moves;
     struct p2l_event event;
     struct terms terms;
     terms.id = NULL;
-    for (size_t i = 0, first = 0; i < events->move_count; i++) {
+    for (size_t i = 0, first = 0, loaded = 0; i < events->move_count; i++) {
         struct p2l_move *move = &moves[i];
         if (p2l_move_stays(move) ? move->left == BUCKET_FREE && move->came == BUCKET_SETTLING
                                  : move->left == BUCKET_SETTLING && move->came == BUCKET_FREE) {
+            if (i >= loaded)
+                loaded = load_ahead(events, i);
             add_settlement(events, &terms, move);
         } else if (move->source == NULL || move->target == NULL) { /* only a crossing */
             p2l_move_begin(&event, move);
