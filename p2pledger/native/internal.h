@@ -141,15 +141,6 @@ static inline uint64_t p2l_multiply_add(uint64_t a, uint64_t b, uint64_t c, uint
 #endif
 }
 
-/* Whether a table has a row whose key begins so. Its keys are at least that wide. */
-static inline int p2l_has_prefix(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size)
-{
-    struct p2l_cursor cursor;
-    struct p2l_span key, row;
-    p2l_cursor_open(&cursor, state, table, prefix, size, NULL);
-    return p2l_cursor_next(&cursor, &key, &row);
-}
-
 static inline uint32_t p2l_load32(const uint8_t *bytes)
 {
     return (uint32_t)bytes[0] << 24 | (uint32_t)bytes[1] << 16 | (uint32_t)bytes[2] << 8 | bytes[3];

@@ -12,11 +12,6 @@ struct use {
     uint64_t committed, limits[LIMIT_KINDS];
 };
 
-static int has_credit(const struct p2l_state *state)
-{
-    return p2l_state_width(state, CREDIT) == P2L_CREDIT_KEY && p2l_state_count(state, CREDIT) > 0;
-}
-
 /* 1; 0 if the leg uses nothing; -1 if the row cannot be read. */
 static int read_use(const struct p2l_state *state, const uint8_t id[32], int index, struct use *use)
 {
@@ -101,7 +96,7 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
 {
     struct p2l_journal *journal = &dealings->journal;
     int is_covered[P2L_LEGS_MAX] = {0};
-    if (!has_credit(journal->state))
+    if (!p2l_has_credit(journal->state))
         return 1;
     for (int i = 0; i < count; i++) {
         struct p2l_credit position;
@@ -121,54 +116,13 @@ int p2l_use_commitments(struct p2l_dealings *dealings, struct p2l_instruction *r
     return affirm_covered(journal, row, legs, is_covered, count);
 }
 
-/* Whether an amount fits under a limit; under a trust limit, together with the units that its account holds. Returns 1, 0, or
- * -1 if the holding cannot be read. */
-static int fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, uint64_t amount)
-{
-    struct p2l_books *books = dealings->books;
-    const struct p2l_books_row *holding;
-    if (amount > p2l_credit_available(limit))
-        return 0;
-    if (limit->key[0] != LIMIT_TRUST)
-        return 1;
-    if (!p2l_books_reserve(books, 1))
-        return -1;
-    holding = p2l_books_read(books, p2l_books_find(books, dealings->journal.state, HOLDINGS, limit->key + 33, limit->key + 1));
-    return holding == NULL ? -1 : holding->amounts[0] + holding->amounts[1] <= p2l_credit_available(limit) - amount;
-}
-
-static void add_limit_name(struct p2l_rule *rule, const struct p2l_credit *limit)
-{
-    static const char *const TITLES[] = {[LIMIT_CREDIT] = "credit line in ", [LIMIT_VENUE] = "venue limit in ",
-                                         [LIMIT_COUNTERPARTY] = "counterparty limit in ", [LIMIT_TRUST] = "trust limit in "};
-    p2l_rule_add(rule, TITLES[limit->key[0]]);
-    p2l_rule_add_asset(rule, limit->key + 33);
-}
-
-int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t amount,
-                    struct p2l_rule *rule)
-{
-    struct p2l_credit limit;
-    int does_fit;
-    if (!has_credit(dealings->journal.state))
-        return P2L_REASON_OK;
-    if (p2l_credit_read(dealings->journal.state, LIMIT_TRUST, account, asset, NULL, &limit) < 0)
-        return P2L_UNDECIDED;
-    does_fit = limit.binds ? fits(dealings, &limit, amount) : 1;
-    if (does_fit != 0)
-        return does_fit > 0 ? P2L_REASON_OK : P2L_UNDECIDED;
-    p2l_rule_begin(rule, P2L_REASON_OVER_LIMIT, "");
-    add_limit_name(rule, &limit);
-    return P2L_REASON_OVER_LIMIT;
-}
-
 static int leg_fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, int index, uint64_t amount)
 {
-    const int does_fit = fits(dealings, limit, amount);
+    const int does_fit = p2l_limit_fits(dealings, limit, amount);
     if (does_fit == 0) {
         p2l_decline_leg(&dealings->rule, P2L_REASON_OVER_LIMIT, (uint64_t)index);
         p2l_rule_add(&dealings->rule, ": ");
-        add_limit_name(&dealings->rule, limit);
+        p2l_limit_add_name(&dealings->rule, limit);
     }
     return does_fit > 0;
 }
@@ -178,7 +132,7 @@ int p2l_use_limits(struct p2l_dealings *dealings, const struct p2l_instruction *
     struct p2l_journal *journal = &dealings->journal;
     struct p2l_leg legs[P2L_LEGS_MAX];
     int count;
-    if (row->affirmed != row->participants || !has_credit(journal->state))
+    if (row->affirmed != row->participants || !p2l_has_credit(journal->state))
         return 1;
     count = p2l_legs_of(journal->state, row->id, legs, P2L_LEGS_MAX);
     for (int i = 0; i < count; i++) {
@@ -226,7 +180,7 @@ static int draw(struct p2l_dealings *dealings, const struct p2l_instruction *row
 
 int p2l_uses_commitments(const struct p2l_state *state, const struct p2l_instruction *row, int count)
 {
-    for (int i = 0; i < count && has_credit(state); i++) {
+    for (int i = 0; i < count && p2l_has_credit(state); i++) {
         struct use use;
         int found = read_use(state, row->id, i, &use);
         if (found < 0 || (found > 0 && use.committed > 0))
@@ -239,7 +193,7 @@ int p2l_free_credit(struct p2l_dealings *dealings, const struct p2l_instruction 
                     int count, uint8_t operation)
 {
     struct p2l_journal *journal = &dealings->journal;
-    if (!has_credit(journal->state))
+    if (!p2l_has_credit(journal->state))
         return 1;
     if (!p2l_books_reserve_notes(dealings->books, dealings->books->note_count + (size_t)count))
         return 0;

@@ -1,5 +1,6 @@
-/* Credit limits and committed positions: their rows (credit_rows.c), and their use and release by trades (credit.c), as in
- * credit/usage.py. A function for trades that returns 0 leaves the operation to Python (trades.h). */
+/* Credit limits and committed positions: their rows (credit_rows.c), their checks (limits.c), and their use and release by
+ * trades (credit.c), as in credit/usage.py.
+ * A function for trades that returns 0 leaves the operation to Python (trades.h). */
 
 #ifndef P2L_CREDIT_H
 #define P2L_CREDIT_H
@@ -31,6 +32,15 @@ static inline uint64_t p2l_credit_available(const struct p2l_credit *row)
     return whole > row->used ? whole - row->used : 0;
 }
 
+static inline int p2l_has_credit(const struct p2l_state *state)
+{
+    return p2l_state_width(state, CREDIT) == P2L_CREDIT_KEY && p2l_state_count(state, CREDIT) > 0;
+}
+
+/* Whether an amount fits under a limit; under a trust limit, together with the units that its account holds. Returns 1, 0, or
+ * -1 if the holding cannot be read. */
+int p2l_limit_fits(struct p2l_dealings *dealings, const struct p2l_credit *limit, uint64_t amount);
+void p2l_limit_add_name(struct p2l_rule *rule, const struct p2l_credit *limit);
 /* Whether an account accepts so much more of an asset, as TrustGuard: P2L_REASON_OK, over_limit or P2L_UNDECIDED. Rows of the
  * books may move. */
 int p2l_trust_check(struct p2l_dealings *dealings, const uint8_t *asset, const uint8_t *account, uint64_t amount,

@@ -115,4 +115,13 @@ void p2l_memory_add_written(struct p2l_memory *memory, const uint8_t key[40]);
 int p2l_memory_write(const struct p2l_memory *memory, struct p2l_state *state);
 void p2l_memory_free(struct p2l_memory *memory);
 
+/* Whether a table has a row whose key begins so. Its keys are at least that wide. */
+static inline int p2l_has_prefix(const struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size)
+{
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    p2l_cursor_open(&cursor, state, table, prefix, size, NULL);
+    return p2l_cursor_next(&cursor, &key, &row);
+}
+
 #endif
