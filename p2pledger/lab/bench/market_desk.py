@@ -27,7 +27,7 @@ from p2pledger.lab.bench.order_desk import NO_TRADE, OrderFlowDesk, Send
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.venue import CALENDAR, VENUE, VENUE_ACCOUNT, WITHIN_S
 from p2pledger.lab.load.books import Books
-from p2pledger.lab.load.cluster_queries import all_rows
+from p2pledger.lab.load.cluster_queries import all_rows, final_row
 from p2pledger.lab.load.generator import Ended
 from p2pledger.lab.load.market_flow import (
     COLLATERAL_PRICE,
@@ -336,7 +336,7 @@ async def _statuses(client: Client, sides: Sequence[Instruct]) -> list[Settlemen
     async def ask(first: int) -> None:
         for at in range(first, len(sides), _ASKED_AT_ONCE):
             identifier = sides[at].id
-            while stored := (await client.row(InstructionRow.table, identifier)).value:
+            while stored := await final_row(client, InstructionRow.table, identifier):
                 if (row := InstructionRow.decode(stored)).is_principal:
                     statuses[at] = row.settlement
                     break

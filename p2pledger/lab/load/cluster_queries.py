@@ -71,6 +71,12 @@ async def all_rows(client: Client, table: int) -> AsyncIterator[tuple[bytes, byt
         after = lines[-1][0]
 
 
+async def final_row(client: Client, table: int, key: bytes) -> bytes | None:
+    """Read a row without a proof, which a loaded node may not have for its newest block."""
+    before = (int.from_bytes(key) - 1).to_bytes(len(key)) if any(key) else b""
+    return dict((await client.rows(table, after=before, limit=1)).lines).get(key)
+
+
 async def holdings_of(client: Client, members: Iterable[str], assets: Sequence[str]) -> dict[tuple[str, str], int]:
     """All holdings at a node, by asset and member; who is no member is named by his account."""
     holdings: dict[tuple[str, str], int] = {}
