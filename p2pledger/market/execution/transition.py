@@ -54,7 +54,7 @@ from p2pledger.engine.ledger.gas import GAS_PER_WORK, GasBudget
 from p2pledger.engine.ledger.outcome import NO_RULES, Fault, Outcome
 from p2pledger.engine.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.engine.ledger.rule import BlockContext, Effort, Refused, require_account
 from p2pledger.engine.ledger.rules_in_force import require_known
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
@@ -93,7 +93,7 @@ from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import costs_in, simple_marks
+from p2pledger.primitives.chain.work import MAX_EFFORT, costs_in, is_simple, simple_marks
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
@@ -318,15 +318,19 @@ def simulate(
     is_due = due_ms is not None and due_ms <= time_ms
     reads_total = spec.engine == "pos" and place.has(Gate.LAST_STAKE_STAYS)
     reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
+    own = place  # Scheduled tasks have no limit on effort.
+    if budget is not None and place.has(Gate.SIMPLE_DEALINGS):
+        own = replace(place, effort=Effort())
+        own.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
     if not is_due and not reads_total:
-        receipt, _, _, rule = _execute_one(version, signed, place, budget, faults)
+        receipt, _, _, rule = _execute_one(version, signed, own, budget, faults)
     else:
         with version.branch() as branch:
             if reads_total:
                 advance_total(branch, spec.parameters.difficulty_window)
             receipt, rule = _deferred(signed), ""
             if not is_due or not run_due(branch, place).defers_transactions or only_claims(branch, signed):
-                receipt, _, _, rule = _execute_one(branch, signed, place, budget, faults)
+                receipt, _, _, rule = _execute_one(branch, signed, own, budget, faults)
     return Simulation(receipt, height, time_ms, version.generation, version.root(), rule)
 
 
