@@ -327,6 +327,13 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     }
     for what, operations in cases.items():
         yield what, full_block(world, template_of(world, operations))
+    page = (Leg(ALICE, CAROL, BOND, 300),) * 512
+    for _ in range(32):
+        large = instructed("alice", page, "broker", trade_day=day, settle_day=day + 1, leg_count=MOST_LEGS)
+        for each in large, *(AddLegs(large.id, ALICE, first, page) for first in range(512, MOST_LEGS, 512)):
+            world.do(each, "alice")
+    small = instructed("broker", page[:1], "alice", trade_day=day, settle_day=day + 1)
+    yield "instructions with large neighbours", full_block(world, template_of(world, [small]))
     for legs, together in (4, 1), (16, 1), (16, 64):
         trades = [
             replace(sale("sse", legs, 1), salt=next(_SALTS).to_bytes(16, "big"), settle_day=day)

@@ -32,7 +32,7 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
 {
     struct p2l_reader reader = p2l_reader_over(row);
     size_t days_at, moved_at, quantities_at;
-    uint64_t count, quantity;
+    uint64_t quantity;
     if (!p2l_read_versioned(&reader, 12) || !read_side(&reader, &statement->sides[0]) ||
         !read_side(&reader, &statement->sides[1]) || !read_text(&reader, &statement->reference))
         return 0;
@@ -47,9 +47,9 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
     if (!p2l_read_bytes(&reader, 32, &statement->securities))
         return 0;
     quantities_at = reader.position;
-    if (!p2l_read_array(&reader, &count))
+    if (!p2l_read_array(&reader, &statement->quantity_count))
         return 0;
-    while (count-- > 0)
+    for (uint64_t i = 0; i < statement->quantity_count; i++)
         if (!p2l_read_uint(&reader, &quantity))
             return 0;
     statement->quantities = since(&reader, quantities_at);
@@ -68,6 +68,11 @@ static int read_statement(struct p2l_span row, struct p2l_statement *statement)
 static int read_other(const struct p2l_statement *mine, struct p2l_span row, struct p2l_statement *other)
 {
     return read_statement(row, other) && other->amount_count <= mine->amounts_max;
+}
+
+static int is_large(const struct p2l_statement *statement)
+{
+    return statement->quantity_count + statement->amount_count > P2L_LEGS_MAX;
 }
 
 static uint8_t *append(uint8_t *out, struct p2l_span span)
@@ -175,6 +180,7 @@ int p2l_statement_make(struct p2l_own_statement *mine, const struct p2l_instruct
         return 0;
     mine->says.amounts_max = rules_version >= GATE_POOLS_HAVE_NO_LEGS ? UINT64_MAX : P2L_LEGS_MAX; /* see was_for_python */
     mine->is_ordered = rules_version >= GATE_ORDERED_MATCHING;
+    mine->ends_at_large = rules_version >= GATE_SIMPLE_DEALINGS;
     digests_of(&mine->says, 1, mine->is_ordered ? NULL : mine->exact, mine->parties);
     if (mine->is_ordered) {
         reference_digest(mine->says.reference, mine->reference);
@@ -269,7 +275,7 @@ static int differences(const struct p2l_statement *one, const struct p2l_stateme
 
 /* The most similar instruction so far; none while `differing` is 0. */
 struct neighbour {
-    int differing;
+    int differing, ends_at_large, has_ended;
     uint8_t *id;
     const char **reason;
 };
@@ -281,12 +287,13 @@ static int compare_first(const struct p2l_state *state, const uint8_t *prefix, s
     struct p2l_cursor cursor;
     struct p2l_span key, row;
     p2l_cursor_open(&cursor, state, MATCHING, prefix, size, NULL);
-    while (best->differing != 1 && rows-- > 0 && p2l_cursor_next(&cursor, &key, &row)) {
+    while (best->differing != 1 && !best->has_ended && rows-- > 0 && p2l_cursor_next(&cursor, &key, &row)) {
         struct p2l_statement other;
         const char *first = NULL;
         int count;
         if (!read_other(mine, row, &other))
             return 0;
+        best->has_ended = best->ends_at_large && is_large(&other);
         count = differences(mine, &other, &first);
         if (count == 0 || (best->differing > 0 && count >= best->differing))
             continue;
@@ -347,7 +354,7 @@ static void open_from(struct p2l_cursor *cursor, const struct p2l_state *state, 
 struct search {
     const struct p2l_statement *mine;
     uint64_t cash, reach, apart, steps_left;
-    int compared, is_found, is_unfinished, has_failed;
+    int compared, is_found, is_unfinished, has_failed, has_surcharges;
     uint8_t key[KEY_SIZE]; /* of the best match */
     struct p2l_span best_reference;
 };
@@ -391,7 +398,7 @@ static int consider(struct search *search, struct p2l_span key, struct p2l_span 
     uint64_t apart = 0;
     if (gap > search->reach || (search->is_found && gap >= search->apart) || !take_step(search))
         return 0;
-    if (!read_other(search->mine, row, &other)) {
+    if (!read_other(search->mine, row, &other) || (search->has_surcharges && is_large(&other))) {
         search->has_failed = 1;
         return 0;
     }
@@ -448,7 +455,7 @@ static void search_group(const struct p2l_state *state, const struct p2l_own_sta
 
 static int take_ordered(struct p2l_journal *journal, const struct p2l_own_statement *mine, int has_surcharges, uint8_t found[32])
 {
-    struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says),
+    struct search search = {.mine = &mine->says, .cash = cash_of(&mine->says), .has_surcharges = has_surcharges,
                             .steps_left = has_surcharges ? FREE_SEARCH_STEPS : UINT64_MAX};
     uint8_t keys[2][KEY_SIZE];
     int has_reference;
@@ -543,7 +550,7 @@ int p2l_matching_take(struct p2l_journal *journal, const struct p2l_own_statemen
 int p2l_matching_nearest(const struct p2l_state *state, const struct p2l_own_statement *mine, uint8_t found[32],
                          const char **reason)
 {
-    struct neighbour best = {0, found, reason};
+    struct neighbour best = {.ends_at_large = mine->ends_at_large, .id = found, .reason = reason};
     const int is_read = mine->is_ordered ? nearest_ordered(state, mine, &best)
                                          : compare_first(state, mine->parties, 32, MOST_NEIGHBOURS, &mine->says, &best);
     return is_read ? best.differing > 0 : -1;

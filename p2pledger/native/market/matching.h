@@ -16,7 +16,7 @@ struct p2l_statement {
     struct p2l_span moved;    /* securities, quantities, cash: all that they say of legs but the amounts of money */
     struct p2l_span reference, calendar, quantities;
     const uint8_t *securities, *cash;
-    uint64_t trade_day, settle_day, tolerance, amounts[P2L_LEGS_MAX], amount_count;
+    uint64_t trade_day, settle_day, tolerance, amounts[P2L_LEGS_MAX], amount_count, quantity_count;
     uint64_t amounts_max; /* of an own one: whoever meets a statement with more is left to Python */
 };
 
@@ -26,6 +26,7 @@ struct p2l_own_statement {
     uint8_t row[P2L_STATEMENT_MAX];
     size_t size;
     int is_ordered;                 /* GATE_ORDERED_MATCHING */
+    int ends_at_large;              /* GATE_SIMPLE_DEALINGS; see `nearest` in match_index.py */
     uint8_t exact[32], parties[32]; /* the digests of the counterpart; `exact` only if not is_ordered */
     uint8_t reference[4], terms[5]; /* parts of the ordered keys, only if is_ordered */
 };

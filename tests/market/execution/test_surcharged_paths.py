@@ -11,8 +11,12 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.tables import AccountFlag
 from p2pledger.market.execution import transition
 from p2pledger.market.execution.surcharges import Surcharges
+from p2pledger.market.features.settlement.matching import Statement
+from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.work import simple_marks
 from p2pledger.primitives.codec import U64_MAX
@@ -74,6 +78,14 @@ def seen(monkeypatch):
     return counts
 
 
+def plant(world, write):
+    with world.version.branch() as branch:
+        books = Books(branch)
+        write(books)
+        books.post(branch)
+        world.version = branch.commit()
+
+
 def test_daily_business_among_orders_and_debts(seen):
     for seed in range(sized(2, full=40)):
         mixture = Mixture(seed, funded(6))
@@ -126,6 +138,28 @@ def test_instructions_with_unusual_terms(seen):
         if number == 12:
             world.do(CloseDay(sse, NET, TODAY + 1, "typhoon"), "sse")
     assert min(seen[True, True], seen[True, False], seen[False, True]) > 30
+
+
+@pytest.mark.parametrize("flag", AccountFlag, ids=repr)
+def test_an_instruction_whose_counterparty_has_a_flag(flag, seen):
+    world = funded(6)
+    world.checked = world.witnessed = False
+    plant(world, lambda books: set_account_flag(books, account("dave"), flag, True))
+    seen.clear()
+    world.block(world.signed(instruct("alice", dvp(), "dave"), "alice"))
+    assert seen.total() == 1
+
+
+def test_a_search_that_compares_a_large_instruction(seen):
+    """The digest of the terms has five bytes, so a party can make two instructions of different sizes share it."""
+    world, waiting = funded(6), instruct("alice", dvp(), "bob")
+    world.checked = world.witnessed = False
+    world.do(waiting, "alice")
+    ((key, statement),) = world.books.rows(Statement)
+    plant(world, lambda books: books.put(Statement, key, replace(statement, quantities=(1,) * 16)))
+    seen.clear()
+    world.do(instruct("bob", dvp(), "alice"), "bob")
+    assert seen == {(True, True): 1}
 
 
 def test_allocations_and_crossings(seen):

@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from copy import copy
 from dataclasses import replace
 
 import pytest
@@ -9,7 +10,7 @@ import pytest
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution import surcharges
-from p2pledger.market.execution.transition import execute_block, execute_block_in_python
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
 from p2pledger.market.features.exchange.rows import open_order
 from p2pledger.market.features.validators.elastic import period_of
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
@@ -33,7 +34,7 @@ from tests.market.guarded_world import (
 from tests.market.market_world import BOND, CASH, LIMITS, OTHER_CASH, account
 from tests.market.mixture import Mixture, funded
 from tests.market.small_market import copy_into, key
-from tests.market.trading import affirm, dvp, instruct, leg, lock, salt, settle, state
+from tests.market.trading import TODAY, affirm, dvp, instruct, leg, lock, salt, settle, state
 from tests.sizes import sized
 
 PLAIN, ALLOWED = Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, RULED, 1)
@@ -209,6 +210,33 @@ def test_a_simple_transaction_settles_at_most_128_legs_of_long_instructions(coun
     trades = [instruct("alice", [leg("alice", "bob", BOND, 1)] * 16) for _ in range(count)]
     settling = [settle(each.id, "alice") for each in trades]
     assert run(world, ("csdc", sent(world, trades, settling))) == ["ok", title]
+
+
+@pytest.mark.parametrize("rules_version", [5, 6])
+def test_a_simulation_meets_the_limits_on_effort(rules_version):
+    world = exchange(240_000, resting=150)
+    trades = [instruct("alice", [leg("alice", "bob", BOND, 1)] * 16) for _ in range(9)]
+    run(world, ("csdc", sent(world, trades)))
+    world.rules_version, order = rules_version, bid("bob", 131, 100, time_in_force=TimeInForce.FOK)
+    cases = [order], [order, Transfer(BOB, ALICE, CASH, 1)], [settle(each.id, "alice") for each in trades]
+    for operations in cases:
+        signed, at = world.signed(operations, "alice", "bob"), next_header(world)
+        terms = {"height": at.height, "time_ms": at.time_ms, "spec": world.spec, "rules_version": rules_version}
+        forecast = simulate(world.version, signed, **terms).receipt
+        assert run(copy(world), ("csdc", [signed])) == [forecast.reason.title]
+        assert forecast.succeeded == (rules_version == 5)
+
+
+@pytest.mark.parametrize(("rules_version", "reasons"), [(5, ["DDAT", "CMIS"]), (6, ["CMIS", "DSEC"])])
+def test_the_search_for_a_mismatch_ends_at_a_large_instruction(rules_version, reasons):
+    """Reading 32 instructions of 2,048 legs takes the core several times the charge."""
+    world = exchange(240_000)
+    world.rules_version = rules_version
+    large = instruct("alice", [leg("alice", "bob", BOND, 1)] * 17, "bob")
+    similar = instruct("alice", dvp(), "bob", settle_day=TODAY + 1, reference="a")
+    run(world, ("csdc", [*sent(world, large, similar), world.signed(instruct("bob", dvp(), "alice"), "bob")]))
+    assert [str(state(world, each.id).reason) for each in (similar, large)] == reasons
+    assert not core.compiled or world.last.told.keys() == {0}
 
 
 def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):

@@ -194,7 +194,11 @@ def _enter(books: Books, place: BlockContext, identifier: bytes, row: Instructio
         _join(books, place, identifier, row, found)
         return
     (match_index.add if is_ordered else matching.wait)(books, identifier, statement)
-    reason, neighbour = IsoReason.CMIS, (match_index.nearest if is_ordered else matching.nearest)(books, statement)
+    if is_ordered:
+        neighbour = match_index.nearest(books, statement, ends_at_large=place.has(Gate.SIMPLE_DEALINGS))
+    else:
+        neighbour = matching.nearest(books, statement)
+    reason = IsoReason.CMIS
     if neighbour is not None:
         other, text = neighbour
         reason = IsoReason(text)

@@ -15,6 +15,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, same_party
+from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
 from p2pledger.market.features.settlement.agreement import (
     IN_DEFAULT,
@@ -111,6 +112,7 @@ class InstructRule:
         day, today = operation.settle_day, calendar.day_of(place.time_ms)
         if place.effort.is_watching:
             is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
+            is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
         if day < today and _may_be_overdue(operation, calendar, place):
             day = calendar.business_day_from(today)

@@ -36,7 +36,7 @@ from p2pledger.market.features.settlement.matching import (
     Statement,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.chain.work import LEGS_INCLUDED, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
@@ -103,6 +103,10 @@ def _terms(statement: Statement) -> bytes:
 
 def _cash(statement: Statement) -> int:
     return min(sum(statement.amounts), U64_MAX)
+
+
+def _leg_count(statement: Statement) -> int:
+    return len(statement.quantities) + len(statement.amounts)
 
 
 def _cash_in(key: bytes) -> int:
@@ -193,6 +197,7 @@ def _search(
                 if gap > reach or (best is not None and gap >= best[0]):
                     break
                 steps.take()
+                steps.effort.is_unusual |= _leg_count(other) > LEGS_INCLUDED  # Digests of terms can be made to collide.
                 if all(mine.agrees(other, field.name) for field in MATCHING_FIELDS):
                     apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
                     if best is None or apart < best[0]:
@@ -230,16 +235,21 @@ def _greatest(books: Books, band: bytes, low: int, end: int, steps: _Steps) -> i
     return greatest
 
 
-def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
+def nearest(books: Books, mine: Statement, *, ends_at_large: bool = False) -> tuple[bytes, str] | None:
     """Return the counterparty's most similar instruction and the ISO reason of the first field that differs.
 
-    One with the same reference is taken for the same trade, however many fields differ.
+    One with the same reference is taken for the same trade, however many fields differ. With ``ends_at_large``, no row
+    is read after one with more legs than an operation's charge covers.
     """
     parties, terms = _parties(mine, reverse=True), _terms(mine)
+    max_legs = max(LEGS_INCLUDED, _leg_count(mine))
 
     def first_rows(*prefixes: bytes) -> Iterator[_Row]:
         for prefix in prefixes:
-            yield from islice(books.rows(Statement, parties + prefix), MAX_SIMILAR if prefix else MOST_NEIGHBOURS)
+            for row in islice(books.rows(Statement, parties + prefix), MAX_SIMILAR if prefix else MOST_NEIGHBOURS):
+                yield row
+                if ends_at_large and _leg_count(row[1]) > max_legs:
+                    return
 
     if mine.reference and (found := _most_similar(mine, first_rows(_reference(mine) + terms, _reference(mine)))):
         return found
