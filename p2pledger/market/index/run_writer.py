@@ -17,11 +17,13 @@ from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.runs import (
     NEWEST,
     PAGE_BITS,
+    Gone,
     MemoryRun,
     Run,
     Runs,
     Selection,
     merged,
+    page_seed,
     selected,
     stream_number,
     with_checksum,
@@ -118,7 +120,7 @@ class RunWriter:
         rows = self._counts.get(space, NEWEST)
         if count + sum(run.records for run in stored) > _VERSIONS_PER_ROW * rows + _SPARE_VERSIONS:
             self.write_run(space, first, last, [records], count)
-            current = _records_of([*stored, MemoryRun(first, last, records)], core.CURRENT_ROWS)
+            current = self._records_of([*stored, MemoryRun(first, last, records)], core.CURRENT_ROWS)
             self.write_run(space, last, last, current, rows, is_base=True)
             return
         newer, start = len(records), len(stored)
@@ -127,10 +129,16 @@ class RunWriter:
                 start = at
             newer += run.size
         old = stored[start:]
-        parts = _records_of([*old, MemoryRun(first, last, records)], core.ALL_VERSIONS) if old else [records]
+        parts = self._records_of([*old, MemoryRun(first, last, records)]) if old else [records]
         self.write_run(space, old[0].first if old else first, last, parts, count + sum(run.records for run in old))
         for run in old:
             self._delete(run.number, 1 << PAGE_BITS)
+
+    def _records_of(self, runs: Sequence[Run], versions: int = core.ALL_VERSIONS) -> Iterator[bytes]:
+        try:
+            yield from (records for records, _ in selected(runs, Selection(versions=versions)))
+        except Gone as gone:  # Nobody else deletes runs.
+            raise self._queries.damaged(f"run {gone} lacks a page") from None
 
     def write_run(
         self, space: int, first: int, last: int, parts: Iterable[bytes], keys: int = 0, *, is_base: bool = False
@@ -153,7 +161,8 @@ class RunWriter:
             fences, rows = [], []
             for key, height, until, page in pages:
                 fences.append((run, key, height, number) if number else (run, b"", 0, 0))
-                rows.append(((run << PAGE_BITS) + number, until, with_checksum(page)))
+                row = (run << PAGE_BITS) + number
+                rows.append((row, until, with_checksum(page, page_seed(row, until))))
                 number += 1
             write.executemany("INSERT INTO fences VALUES (?, ?, ?, ?)", fences)
             write.executemany("INSERT INTO pages VALUES (?, ?, ?)", rows)
@@ -182,7 +191,7 @@ class RunWriter:
             sql = "SELECT run, first, last FROM sorted_runs WHERE space = ? AND last < ? ORDER BY last LIMIT 1"
             for run, first, last in self._queries.rows(sql, space, base):
                 if space == POSTINGS:
-                    parts = _records_of(self._runs.stored_changes(space, first, last), core.NEWEST_VERSIONS)
+                    parts = self._records_of(self._runs.stored_changes(space, first, last), core.NEWEST_VERSIONS)
                     rows = [(stream, last) for stream in _streams_in(parts)]
                     self._write.executemany("DELETE FROM directory WHERE stream = ? AND last = ?", rows)
                 self._write.execute("UPDATE sorted_runs SET space = ? WHERE run = ?", (_DISCARDED, run))
@@ -199,10 +208,6 @@ class RunWriter:
         if kept == start:
             for table in ("fences", "filters", "sorted_runs"):
                 write.execute(f"DELETE FROM {table} WHERE run = ?", (run,))
-
-
-def _records_of(runs: Sequence[Run], versions: int) -> Iterator[bytes]:
-    return (records for records, _ in selected(runs, Selection(versions=versions)))
 
 
 def _streams_in(parts: Iterable[bytes]) -> list[int]:

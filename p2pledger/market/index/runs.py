@@ -57,6 +57,9 @@ SELECT {_COLUMNS} FROM sorted_runs WHERE space = ?1 AND NOT is_base AND first <=
     AND last <= coalesce((SELECT last FROM sorted_runs WHERE space = ?1 AND last >= ?3 ORDER BY last), {NEWEST})
 ORDER BY last
 """
+_FENCE: Final = """
+SELECT key, height, page FROM fences WHERE run = ? AND (key, height) <= (?, ?) ORDER BY key DESC, height DESC LIMIT 1
+"""
 _LOG: Final = """
 SELECT (SELECT value FROM meta WHERE name = 'flushed'), (SELECT coalesce(max(height), -1) FROM blocks),
     first, last, data
@@ -71,12 +74,17 @@ class Gone(Exception):
     """A run was merged or pruned. The argument is its number."""
 
 
-def with_checksum(data: bytes) -> bytes:
-    return zlib.crc32(data).to_bytes(4, "big") + data
+def with_checksum(data: bytes, seed: int = 0) -> bytes:
+    return zlib.crc32(data, seed).to_bytes(4, "big") + data
 
 
-def checked(queries: Queries, stored: bytes) -> bytes:
-    if zlib.crc32(data := stored[4:]) != int.from_bytes(stored[:4], "big"):
+def page_seed(row: int, until: bytes | None) -> int:
+    """A page's checksum also covers its row and the next key, so that no reader skips records unnoticed."""
+    return zlib.crc32(row.to_bytes(8, "big") + (until or b""))
+
+
+def checked(queries: Queries, stored: bytes, seed: int = 0) -> bytes:
+    if zlib.crc32(data := stored[4:], seed) != int.from_bytes(stored[:4], "big"):
         raise queries.damaged("a page has a wrong checksum")
     return data
 
@@ -96,23 +104,27 @@ class StoredRun:
 
     def may_have(self, key: bytes) -> bool:
         if self._bits is None:
-            bits = self._value("SELECT bits FROM filters WHERE run = ?", self.number)
+            [bits] = self._row("SELECT bits FROM filters WHERE run = ?", self.number)
             self._bits = checked(self._queries, bits)
         return not self._bits or core.filter_has(self._bits, key)
 
     def seek(self, key: bytes, height: int) -> int:
         """Return the page with the last record up to a key and height, or the first page."""
-        sql = "SELECT page FROM fences WHERE run = ? AND (key, height) <= (?, ?) ORDER BY key DESC, height DESC LIMIT 1"
-        return int(self._value(sql, self.number, key, height))
+        first_key, first_height, page = self._row(_FENCE, self.number, key, height)
+        [(records, until)] = self.pages(page, 1)  # Fences have no checksum. The caller finds this page in the cache.
+        has_first = not page or (core.find_record(records, first_key, first_height) or (-1,))[0] == first_height
+        if not has_first or until < min(key, END):
+            raise self._queries.damaged(f"run {self.number} has a wrong fence")
+        return int(page)
 
     def pages(self, first: int, count: int) -> list[Page]:
         row = (self.number << PAGE_BITS) + first
         return self._runs.cached_pages(row) if count == 1 else self._runs.pages(row, count)
 
-    def _value(self, sql: str, *values: Any) -> Any:
+    def _row(self, sql: str, *values: Any) -> tuple[Any, ...]:
         if not (found := self._queries.rows(sql, *values)):
             raise Gone(self.number)
-        return found[0][0]
+        return found[0]
 
 
 class MemoryRun:
@@ -239,7 +251,10 @@ class Runs:
         found = self.queries.rows("SELECT data, until FROM pages WHERE page BETWEEN ? AND ?", row, row + count - 1)
         if not found:
             raise Gone(row >> PAGE_BITS)
-        return [(core.expand_page(checked(self.queries, data)), until or END) for data, until in found]
+        return [
+            (core.expand_page(checked(self.queries, data, page_seed(at, until))), until or END)
+            for at, (data, until) in enumerate(found, row)
+        ]
 
     def stored_segment(self, space: int, height: int) -> Segment:
         loaded = {run.number: run for each in self._outdated.get(space, ()) for run in each.runs}
