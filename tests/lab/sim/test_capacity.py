@@ -31,8 +31,10 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.changes import SetParameter
+from p2pledger.primitives.market.changes import ActivateRules, Change, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.market.instructions import Settle
+from p2pledger.primitives.market.trading import CancelTradingOrder
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.schema.forms import Operation
@@ -72,7 +74,15 @@ def is_execution(effect: Effect) -> bool:
 class Network:
     """Four validators, and a client whose orders have some 1,000 bytes."""
 
-    def __init__(self, engine: str = "simplex", interval_s: int = INTERVAL_S, block_bytes: int = FIRST) -> None:
+    def __init__(
+        self,
+        engine: str = "simplex",
+        interval_s: int = INTERVAL_S,
+        block_bytes: int = FIRST,
+        *,
+        rules: int = 4,
+        epoch_blocks: int = 1_000,
+    ) -> None:
         self.chance, self.interval_s = random.Random(1), interval_s
         self.market = market = Market(1, 4, self.chance, engine=engine, interval_ms=1_000 * interval_s, depth=8)
         parameters = replace(
@@ -83,9 +93,9 @@ class Network:
             block_interval_ms=1_000 * interval_s,
             view_timeout_ms=4_000 * interval_s,
             view_timeout_cap_ms=16_000 * interval_s,
-            epoch_blocks=1_000,
+            epoch_blocks=epoch_blocks,
         )
-        market.genesis = genesis = replace(market.genesis, parameters=parameters, rules=4)
+        market.genesis = genesis = replace(market.genesis, parameters=parameters, rules=rules)
         self.world = world = World(
             1,
             genesis,
@@ -133,13 +143,16 @@ class Network:
         self.client.hand_in(Order(body.sign([keypair]), body.id, body.valid_until, 2, "order"))
 
     def vote(self, changes: Mapping[str, int]) -> None:
+        self.propose(*(SetParameter(*each) for each in changes.items()))
+        self.until(lambda: changes.items() <= {(line.name, line.value) for line in self.capacity.parameters})
+
+    def propose(self, *changes: Change) -> None:
         voters = [(account_of_key(each.keypair.public_key), each.keypair) for each in self.machines[:3]]
-        option = Option("yes", tuple(SetParameter(*each).encode() for each in changes.items()))
+        option = Option("yes", tuple(each.encode() for each in changes))
         proposal = Propose(voters[0][0], self.chance.randbytes(16), "Capacity", (option,))
         self.send(*voters[0], proposal)
         for voter, keypair in voters:
             self.send(voter, keypair, CastVote(voter, proposal.id, (1,)))
-        self.until(lambda: changes.items() <= {(line.name, line.value) for line in self.capacity.parameters})
 
     def trade(self, count: int, legs: int = 8) -> None:
         payment = Transfer(account_named("broker-0"), account_named("broker-1"), CASH, 1)
@@ -285,3 +298,30 @@ def test_work_bounds_blocks_even_where_leaders_ignore_it(monkeypatch: pytest.Mon
     assert any(overfull)
     assert max(network.sizes().values()) // 8_900 == 6, "six orders of 100 transfers fit"
     assert set(network.client.outcomes) == {"ok"}
+
+
+@pytest.mark.parametrize("engine", ["simplex", "poa"])
+def test_batches_of_version_5_are_in_flight_when_a_vote_changes_the_charges(engine: str) -> None:
+    """The cancellations get cheaper. The settlements beside a transfer come to cost more than a block."""
+    network, broker = Network(engine, 1, rules=5, epoch_blocks=8), account_named("broker-0")
+    network.vote({"block_work": 250_000, "due_per_block": 100})
+    payment = Transfer(broker, account_named("broker-1"), CASH, 1)
+    network.propose(ActivateRules(6))
+    rounds = 0
+
+    def has_activated() -> bool:
+        nonlocal rounds
+        if len(network.client.waiting) < 24:
+            rounds += 1
+            network.send(broker, network.client.keypair, payment, *[Settle(bytes(32), broker)] * 22)
+            network.send(broker, network.client.keypair, *[CancelTradingOrder(broker, bytes(32))] * 20)
+            return has_activated()
+        return network.node.next_rules_version == 6
+
+    network.until(has_activated)
+    network.drain()
+    network.sizes()
+    outcomes = network.client.outcomes
+    assert outcomes.keys() == {"ok", "unknown_trading_order", "unknown_instruction", "block_full", "too_large"}
+    assert outcomes["unknown_trading_order"] == rounds
+    assert outcomes["unknown_instruction"] + outcomes["block_full"] + outcomes["too_large"] == rounds
