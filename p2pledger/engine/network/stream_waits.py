@@ -9,7 +9,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger.engine.application import NoAnswer, NotEntitled
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.queries import reader_of, stream_asked
@@ -17,12 +16,13 @@ from p2pledger.engine.network.reads import WAIT_MS, Reads
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.history import Position
 
 _MAX_WAITING: Final = 16_384
 _MAX_OF_SESSION: Final = 1_024
 """Further queries are answered at once."""
+_MAX_RELEASED: Final = 8
+"""In one step. A full page takes milliseconds, and the node's votes wait for the end of the step."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -44,14 +44,18 @@ class StreamWaits:
         """In the order of their deadlines."""
         self._by_stream: dict[bytes, dict[_Waiting, None]] = {}
         self._counts: dict[int, int] = {}
+        self._ready: dict[_Waiting, None] = {}
+        """The waiting queries whose entries have come."""
 
     @property
     def due_ms(self) -> int | None:
+        if self._ready:
+            return self._host.now_ms
         return next(iter(self._waiting)).until_ms if self._waiting else None
 
     def take(self, session: PeerSession, query: Query, size_bytes: int) -> None:
         host, count = self._host, self._counts.get(session.number, 0)
-        with suppress(NoAnswer, NotEntitled, PeerFault):  # The answer gives the reason.
+        with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
             reader = reader_of(host.node, session.key, session.identity.name)
             stream, position, _ = stream_asked(host.node, Fields(query.arguments, what=query.kind, count=6), reader)
             host.node.recent.want(host.now_ms)
@@ -69,13 +73,17 @@ class StreamWaits:
         """Pass on the queries whose streams have news, or whose time is over."""
         recent = self._host.node.recent
         while recent.news:
-            for each in list(self._by_stream.get(recent.news.pop(), ())):
+            for each in self._by_stream.get(recent.news.pop(), ()):
                 if not recent.must_wait(each.stream, each.position):
-                    self._release(each)
-        while self._waiting and (first := next(iter(self._waiting))).until_ms <= self._host.now_ms:
+                    self._ready[each] = None
+        for _ in range(min(_MAX_RELEASED, len(self._waiting))):
+            first = next(iter(self._ready or self._waiting))
+            if not self._ready and first.until_ms > self._host.now_ms:
+                return
             self._release(first)
 
     def _release(self, waiting: _Waiting) -> None:
+        self._ready.pop(waiting, None)
         del self._waiting[waiting], self._by_stream[waiting.stream][waiting]
         if not self._by_stream[waiting.stream]:
             del self._by_stream[waiting.stream]

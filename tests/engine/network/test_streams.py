@@ -96,3 +96,31 @@ def test_only_so_many_queries_of_a_session_wait(network, monkeypatch):
         for _ in range(5):
             ask(network)
         assert (len(answers(network)), len(answers(network, WAIT_MS))) == (3, 2)
+
+
+@pytest.mark.parametrize("has_entries", [True, False])
+def test_many_waiting_queries_are_answered_over_many_steps(network, monkeypatch, has_entries):
+    """A full page takes milliseconds, and no vote leaves before the end of a step."""
+    step, counts = network.step, []
+
+    def counted(number, event):
+        before = len(network.heard)
+        step(number, event)
+        counts.append(sum(hasattr(message, "result") for _, _, message in network.heard[before:]))
+
+    for _ in range(200):
+        ask(network)
+    monkeypatch.setattr(network, "step", counted)
+    if has_entries:
+        network.submit(0, network.transfer())
+    for _ in range(1 if has_entries else 4):  # Other reads keep the node current.
+        network.run(50 if has_entries else WAIT_MS // 4 - 10)
+        network.query(0, "current")
+    assert [len(each.result[2]) for each in answers(network)] == [has_entries] * 200
+    assert max(counts) <= 8
+
+
+def test_a_fault_in_checking_a_query_costs_the_answer_and_not_the_node(network, monkeypatch):
+    monkeypatch.setattr(Reader, "require", lambda *_: 1 / 0)
+    ask(network)
+    assert [each.code for each in answers(network)] == ["failed"]
