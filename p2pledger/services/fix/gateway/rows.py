@@ -209,6 +209,8 @@ class Rows:
         rows = self._requests.rows
         old = rows.get(number)
         if row is None:
+            if old is None:  # A commit has failed after moving it.
+                return None
             del self._by_name[_NAME(rows.pop(number))]
         else:
             rows[number] = row

@@ -1,6 +1,7 @@
 """Rows in memory, in the journal and in the tables read like one dictionary, through rollbacks and restarts."""
 
 import random
+import resource
 from contextlib import suppress
 from dataclasses import replace
 
@@ -107,6 +108,26 @@ def test_a_commit_that_fails_stops_the_store(tmp_path):
             records.save(Order(1, "T", "one", "NONE", object()))
         with pytest.raises(StorageFailed), store.transaction():
             pass
+
+
+@pytest.mark.parametrize("at_once", [0, 999], ids=["moving", "journal"])
+def test_a_full_disk_is_named_and_keeps_the_earlier_rows(tmp_path, monkeypatch, at_once):
+    monkeypatch.setattr(rows, "_MOVED_AT_ONCE", at_once)
+    first, second = (Request(n, "T", "one", 11, f"R{n}", b"", 0, bytes(99_999), state=State.ANSWERED) for n in (1, 2))
+    with Store(tmp_path) as store:
+        records = Records(Rows(store), "T")
+        with store.transaction():
+            records.save(first)
+        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (1, limits[1]))
+        try:
+            with pytest.raises(StorageFailed), store.transaction():
+                records.save(second)
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    with Store(tmp_path) as store:
+        records = Records(Rows(store), "T")
+        assert [records.named("one", 11, name) for name in ("R1", "R2")] == [first, None]
 
 
 def test_a_stored_message_keeps_its_groups_and_its_header():
