@@ -305,13 +305,13 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     cases: dict[str, Sequence[Operation]] = {
         "orders that rest": [resting],
         "orders with two fills": [buy(CAROL, 2)],
-        "64 orders with two fills": [buy(CAROL, 2)] * 64,
+        "16 orders with two fills": [buy(CAROL, 2)] * 16,
         "orders that use all matches": [buy(CAROL, 10)],
         "late cancellations": [cancel(resting)],
         "orders off the tick": [off_tick],
         "orders with frozen money": [buy(BOB, 2)],
-        "64 orders with frozen money": [buy(BOB, 2)] * 64,
-        "64 orders, the last refused": [*[buy(CAROL, 2)] * 63, off_tick],
+        "16 orders with frozen money": [buy(BOB, 2)] * 16,
+        "16 orders, the last refused": [*[buy(CAROL, 2)] * 15, off_tick],
         "128 fills, then a refusal": [buy(CAROL, 128), off_tick],
         "130 fills beside a transfer": [buy(CAROL, 130), Transfer(CAROL, ALICE, CASH, 1)],
         "two fills beside a transfer": [buy(CAROL, 2), Transfer(CAROL, ALICE, CASH, 1)],
@@ -321,7 +321,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
         "trades of 512 legs": [sale("sse", 512)],
         "instructions that match": [sale("alice", reference="a"), sale("carol", reference="a")],
         "instructions with many neighbours": [sale("carol", 4, 1, reference="b")],
-        "instructions with long searches": [sale("carol", 3, tolerance=2**31)] * 64,
+        "instructions with long searches": [sale("carol", 3, tolerance=2**31)] * 16,
         "64 allocations": [Allocate(broker, b"", BOB, RULED, 1)] * 64,
         "64 crossings": [Cross(BOB, BOND, ccdc, 1, bytes(16))] * 64,
     }
@@ -334,7 +334,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
             world.do(each, "alice")
     small = instructed("broker", page[:1], "alice", trade_day=day, settle_day=day + 1)
     yield "instructions with large neighbours", full_block(world, template_of(world, [small]))
-    for legs, together in (4, 1), (16, 1), (16, 64):
+    for legs, together in (4, 1), (16, 1), (16, 16):
         trades = [
             replace(sale("sse", legs, 1), salt=next(_SALTS).to_bytes(16, "big"), settle_day=day)
             for _ in range(5_000 if legs == 4 else 256)
@@ -375,8 +375,8 @@ def timed_full_block(world: World, what: str, batches: Sequence[core.Columns]) -
 def slowest_together(world: World, blocks: Sequence[tuple[int, int, list[core.Columns]]]) -> list[core.Columns]:
     """Join three of these (milliseconds, transactions in Python, batches), beyond what a block's limits allow.
 
-    They are the slowest block without surcharges, the slowest flood of small surcharges, and from a maker with an
-    unused share the slowest transaction that exceeds the budget.
+    They are the slowest block without surcharges, the slowest flood of small surcharges, and twice, from makers with
+    unused shares, the slowest transaction that exceeds the budget.
     """
     marks, by_time = simple_marks(world.rules_version), sorted(blocks, key=lambda block: -block[0])
     surcharged = [(count, batches) for _, count, batches in by_time if count and batches[0].work(marks)[0]]
@@ -385,7 +385,7 @@ def slowest_together(world: World, blocks: Sequence[tuple[int, int, list[core.Co
     large = next(batches for count, batches in surcharged if count <= 8)
     pieces = [(maker, each, min(each.count, 256)) for maker, each in zip(MAKERS, flood, strict=False)]
     made = [batch(world, maker, [each.transaction(at) for at in range(count)]) for maker, each, count in pieces]
-    made.append(batch(world, "cmbc", [large[0].transaction(0)]))
+    made += [batch(world, maker, [each.transaction(0)]) for maker, each in zip(("cmbc", "sse"), large, strict=False)]
     return [*paid, *(core.scan_batch(each, world.spec.network_id, LIMITS) for each in made)]
 
 

@@ -20,8 +20,9 @@ OBJECT_TAG = b"p2pl.ob1"
 PLAIN = frozenset({1, 2, 3})
 """Transfer, lock and release."""
 SIMPLE_OPERATIONS = 64
-SIMPLE_GROUPS = (PLAIN | {34, 74}, frozenset({50, 52, 56, 165, 166}))
-"""Movements, with allocate and cross; and instruct, affirm, settle, and enter and cancel a trading order."""
+SIMPLE_GROUPS = ((PLAIN | {34, 74}, SIMPLE_OPERATIONS), (frozenset({50, 52, 56, 165, 166}), 16))
+"""Movements, with allocate and cross; and instruct, affirm, settle, and enter and cancel a trading order.
+Each with the most operations of a simple transaction."""
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
@@ -205,7 +206,7 @@ class Columns:
         usual, simple = tables[:256], tables[-256:]
         works = []
         for row in self._rows:
-            is_grouped = len(tables) == 3 * 256 and row.is_of_one_group and row.operation_count <= SIMPLE_OPERATIONS
+            is_grouped = len(tables) == 3 * 256 and row.is_of_one_group
             table = simple if row.is_simple or is_grouped else usual
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
             for _ in range(row.operation_count):
@@ -331,7 +332,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         operations_at=operations_at,
         operation_count=operation_count,
         plain=all(number in PLAIN for number in codes),
-        is_of_one_group=any(group.issuperset(codes) for group in SIMPLE_GROUPS),
+        is_of_one_group=any(group.issuperset(codes) and operation_count <= most for group, most in SIMPLE_GROUPS),
         bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
         rules_version=max(rules_version for _, rules_version, _ in found),

@@ -105,7 +105,7 @@ struct p2l_row {
 
 /* A simple transaction (primitives/chain/work.py) has at most so many operations. They are all plain or, `with_groups`, all of
  * one group. */
-enum { P2L_SIMPLE_OPERATIONS = 64 };
+enum { P2L_SIMPLE_OPERATIONS = 64, P2L_MAX_SIMPLE_DEALINGS = 16 };
 enum { P2L_SIMPLE_MOVEMENTS = 1, P2L_SIMPLE_DEALINGS = 2 };
 static inline int p2l_is_simple(const struct p2l_row *row, int with_groups)
 {

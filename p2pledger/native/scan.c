@@ -310,7 +310,7 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     row->operation_count = (uint32_t)count;
     uint32_t only_dealings = 1;
     row->plain = row->bulk = row->rules_version = 1;
-    row->groups = P2L_SIMPLE_MOVEMENTS | P2L_SIMPLE_DEALINGS;
+    row->groups = P2L_SIMPLE_MOVEMENTS | (count <= P2L_MAX_SIMPLE_DEALINGS ? P2L_SIMPLE_DEALINGS : 0);
     for (uint64_t i = 0; i < count; i++)
         if (!read_operation(reader, row, &only_dealings))
             return P2L_MALFORMED;

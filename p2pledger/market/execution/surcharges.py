@@ -150,7 +150,7 @@ def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
 
 
 class Surcharges:
-    """The budget of one block. The last surcharge may exceed it."""
+    """The budget of one block. The last surcharge may exceed it, and from rules version 6 on the largest too."""
 
     def __init__(
         self, branch: core.Branch, place: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
@@ -162,11 +162,13 @@ class Surcharges:
         self._by_maker = Counter[bytes]()
         self._guarding = Guarding.UNGUARDED
         self.spent = 0
+        self._largest = 0
+        """One surcharge can exceed the whole budget. It must not use up the shares of the other makers."""
 
     def has_room(self, maker: bytes) -> bool:
         """Return whether the next transaction in a batch of this maker may bear a surcharge."""
         is_within_share = 2 * self._makers * self._by_maker[maker] < self._budget
-        return 2 * self.spent < self._budget or (is_within_share and self.spent < self._budget)
+        return 2 * self.spent < self._budget or (is_within_share and self.spent - self._largest < self._budget)
 
     def mode(self, maker: bytes) -> int:
         """Return the argument ``surcharges`` of ``Branch.execute_plain``."""
@@ -191,3 +193,5 @@ class Surcharges:
             surcharge += surcharge_of(operations, self._branch.count(Table.PERMISSIONS), size_bytes)
         self.spent += surcharge
         self._by_maker[maker] += surcharge
+        if self._place.has(Gate.SIMPLE_DEALINGS):
+            self._largest = max(self._largest, surcharge)

@@ -6,7 +6,7 @@ adds a surcharge (``market/execution/surcharges.py``). It has at most 64 operati
 
     transfer, lock, release                                                from rules version 5 on
     these, allocate, cross                                                 from rules version 6 on
-    instruct, affirm, settle, enter_trading_order, cancel_trading_order    from rules version 6 on
+    instruct, affirm, settle, enter_trading_order, cancel_trading_order    from rules version 6 on, at most 16
 
 The numbers are part of the rules. Changing one takes a gate and an entry in the operation's ``revised_work``.
 """
@@ -37,6 +37,8 @@ DEFAULT_WORK: Final = Operation.work
 """Of an operation that declares no ``work``."""
 MAX_SIMPLE_OPERATIONS: Final = 64
 """It bounds one surcharge. Both cores have the same number."""
+MAX_SIMPLE_DEALINGS: Final = 16
+"""The same for instructions and trading orders, whose surcharges are larger."""
 SIMPLE_TRANSACTION_WORK: Final = 2
 SIMPLE_OPERATION_WORK: Final = 5
 PERMISSION_WORK: Final = 2
@@ -93,7 +95,7 @@ def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
     names = {operation_name(type(operation)) for operation in operations}
     if not Gate.SIMPLE_DEALINGS.applies(rules_version):
         return names <= _PLAIN
-    return names <= SIMPLE_MOVEMENTS.keys() or names <= SIMPLE_DEALINGS.keys()
+    return names <= SIMPLE_MOVEMENTS.keys() or (names <= SIMPLE_DEALINGS.keys() and len(operations) <= MAX_SIMPLE_DEALINGS)
 
 
 def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:

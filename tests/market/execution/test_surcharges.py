@@ -94,11 +94,11 @@ def test_version_6_adds_two_groups_of_simple_operations(implementation):
         [order],
         [order, cancel(order), trade, affirm(trade, "bob"), settle(trade.id, "bob")],
         [PLAIN, crossing, allocation],
-        [order] * 64,
+        [order] * 16,
     ]
-    others = [[order] * 65, [order, PLAIN], [order, allocation], [lock(trade.id, "bob")]]
+    others = [[order] * 17, [order, PLAIN], [order, allocation], [lock(trade.id, "bob")]]
     columns, _ = implementation.scan_transactions(sent(world, *simple, *others), world.spec.network_id, LIMITS)
-    assert columns.work(costs_in(6))[:7] == [122, 537, 52, 7_682, 390_100, 6_800, 7_600]
+    assert columns.work(costs_in(6))[:7] == [122, 537, 52, 1_922, 102_100, 6_800, 7_600]
     assert columns.work(costs_in(5))[0] == 3_100
     for version, expected in (5, [False] * 8), (6, [True] * 4 + [False] * 4):
         assert columns.work(simple_marks(version)) == [is_simple(each, version) for each in simple + others] == expected
@@ -179,6 +179,14 @@ def test_everyday_refusals_of_an_exchange_are_free_and_others_spend_the_budget()
     titles = run(world, ("csdc", sent(world, *everyday, [off_tick] * 2, bid("alice", 1, 90), PLAIN)))
     assert titles[:20] == ["ok", "ok", *["trading_order_ended"] * 9, *["insufficient_free"] * 9]
     assert titles[20:] == ["bad_trading_order", "block_full", "ok"]
+
+
+def test_one_surcharge_above_the_budget_leaves_other_nodes_their_orders():
+    world, off_tick = exchange(8_000), replace(bid("alice", 1, 90), price=1)
+    flood = sent(world, [off_tick] * 16, bid("alice", 1, 90))
+    others = sent(world, bid("alice", 1, 90), off_tick, bid("alice", 1, 90))
+    titles = run(world, ("csdc", flood), ("ccdc", others))
+    assert titles == ["bad_trading_order", "block_full", "ok", "bad_trading_order", "block_full"]
 
 
 @pytest.mark.parametrize(("quantity", "title"), [(128, "ok"), (129, "not_filled")])
