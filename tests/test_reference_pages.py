@@ -139,6 +139,7 @@ $ p2pledger cluster down
 ```
 
 - `once` is an idempotency key: a transaction that is submitted again under the same key executes only once.
+  The keys are remembered in memory. To keep them across a restart, connect with the same `outbox`.
 - `check` raises `Refused` if the ledger has refused the transaction.
 - `do` takes every operation of [Operations](operations.md) by its name and fields.
 - An amount is a string, an int or a Decimal in units of its asset, never a float. In `cap`, `tolerance`,
@@ -246,7 +247,8 @@ with sync.Cluster(1, seed=7) as cluster:
 
 - All names are resolved first, and a bad item raises before anything is sent. An item cannot rely on an earlier one.
 - A timeout or another error after that raises `PartlyDone`, whose `outcomes` has those that are known. If every item
-  has `once`, repeat the whole call.
+  has `once`, repeat the whole call on the same ledger, or after a restart with the same `outbox`.
+- A trading order is the item `("enter_trading_order", {"book": "SYMBOL@VENUE", "side": "buy", ...})`.
 
 A call makes two round trips: one read, and the submission. The read fetches the signers' present keys, the fee, and
 each name that is not in the genesis. These are never cached: a name may have passed to another party, and a transaction

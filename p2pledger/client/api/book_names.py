@@ -67,6 +67,8 @@ async def book_named(client: Questions, names: Names, name: str | bytes) -> Book
     if not isinstance(name, str) or is_whole(name):
         return await _book_line(client, field_value(Reference("book"), name, names))
     symbol, at, venue = name.strip().partition("@")
+    if at and not venue:
+        raise InvalidInput(f"the book {name!r} lacks its venue", hint="Write SYMBOL@VENUE", code="bad_field")
     lines: list[BookLine] = []
     if symbol.isascii() and 0 < len(symbol) <= MAX_SYMBOL_BYTES:
         account = account_of(names, venue) if at else b""

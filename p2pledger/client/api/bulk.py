@@ -7,7 +7,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.deliveries import Intent, name_reused
+from p2pledger.client.api.deliveries import Intent, NotFinalInTime, name_reused
 from p2pledger.client.api.ledger_base import LedgerBase, Written
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.rpc.arguments import checked
@@ -74,8 +74,11 @@ class BulkCalls(LedgerBase):
         if failure := await _for_each(send, range(0, len(intents), _GROUP), _GROUPS_IN_FLIGHT):
             outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
-            hint = "Only items with 'once' can be repeated safely. client.finish() waits for those that were sent"
-            error = PartlyDone(what, why=str(failure), hint=hint, code=failure.code)
+            hint = "Some may still settle. Repeat only items with 'once', on this ledger or with the same outbox"
+            why = str(failure)
+            if isinstance(failure, NotFinalInTime):  # Its own count is that of one group.
+                why = " | ".join(filter(None, (f"some were not final within {timeout_s:g} s", failure.why)))
+            error = PartlyDone(what, why=why, hint=hint, code=failure.code)
             error.outcomes, error.exit_code = outcomes, failure.exit_code
             raise error from failure
         return [intent.outcome for intent in intents if intent.outcome is not None]
@@ -88,6 +91,7 @@ def _parts(item: object) -> tuple[str, dict[str, Written], str]:
             fields = dict(given)
             if isinstance(once := fields.pop("once", ""), str):
                 return name, fields, once
+            raise InvalidInput(f"once is {repr(once)[:60]}", why="it must be a text", code="bad_arguments")
     hint = "Write ('transfer', {'source': ..., 'once': 'T-17'}), where 'once' is an optional text"
     raise InvalidInput(f"{repr(item)[:60]} is not an operation with its fields", hint=hint, code="bad_arguments")
 

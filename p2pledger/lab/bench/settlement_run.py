@@ -137,10 +137,11 @@ class Plan:
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
         workload(self.workload, 1, self.seed, money_register=BANK)
-        if not 0 <= self.warmup_s < self.seconds or self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
-            raise InvalidInput(
-                "the window must be longer than the warm-up, and limit, validators and gateways positive", code="usage"
-            )
+        if not 0 <= self.warmup_s < self.seconds:
+            why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
+            raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
+        if self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
+            raise InvalidInput("the limit, the validators and the gateways must be positive", code="usage")
         if not isfinite(self.seconds) or not isfinite(self.limit_s):
             raise InvalidInput("the window and the limit must be finite", code="usage")
         if self.engine not in ENGINES:

@@ -95,7 +95,9 @@ def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
     names = {operation_name(type(operation)) for operation in operations}
     if not Gate.SIMPLE_DEALINGS.applies(rules_version):
         return names <= _PLAIN
-    return names <= SIMPLE_MOVEMENTS.keys() or (names <= SIMPLE_DEALINGS.keys() and len(operations) <= MAX_SIMPLE_DEALINGS)
+    return names <= SIMPLE_MOVEMENTS.keys() or (
+        names <= SIMPLE_DEALINGS.keys() and len(operations) <= MAX_SIMPLE_DEALINGS
+    )
 
 
 def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
