@@ -5,7 +5,7 @@ Both have the same entries at the same positions. A node keeps only its newest o
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
@@ -29,6 +29,8 @@ _MAX_BOOKS: Final = 4_096
 _REACH_MS: Final = 1_000
 _PAUSE_S: Final = 0.05
 """Between empty answers, which a node with too many waiting queries gives at once."""
+_SAVE_S: Final = 60.0
+"""Between two calls of ``save``."""
 _TYPES: Final = (
     *(int, int, int, int, bytes, bytes, bytes, int, int, int, int, int, str, bool, int, int),
     *(int, int, int, int, int, bytes, bytes, str, int, str),
@@ -107,15 +109,29 @@ async def begin_window(client: Client, account: bytes) -> None:
 
 
 class LiveExecutions(Stream[Any]):
-    """``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``."""
+    """``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``.
 
-    def __init__(self, market: Market, account: bytes, cursor: str) -> None:
+    ``save`` gets a newer cursor now and then, even without executions, because an index may prune old blocks.
+    """
+
+    def __init__(
+        self, market: Market, account: bytes, cursor: str, save: Callable[[str], None] = lambda cursor: None
+    ) -> None:
         super().__init__(market.client, market.names_of_assets, account.hex(), "", cursor)
         self._node = market.client
         self._books: dict[tuple[Value, ...], Book] = {}
         self._has_window = self._is_connected = True
+        self._save, self._saved_height, self._saved_s = save, self._position.height, trio.current_time()
+
+    def _save_progress(self) -> None:
+        """The caller has handled all executions up to the position, or it would not ask for another page."""
+        at, now_s = self._position, trio.current_time()
+        if at.height > self._saved_height and now_s >= self._saved_s + _SAVE_S:
+            self._save(f"{at.height}-{at.block[:8].hex()}-{at.skip}" if at.block else str(at.height))
+            self._saved_height, self._saved_s = at.height, now_s
 
     async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+        self._save_progress()
         if not self._is_connected:
             await self._node.reconnect()
         self._is_connected, asked_s = False, trio.current_time()

@@ -84,12 +84,17 @@ class Follower:
         self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
 
     async def run(self) -> None:
-        with closing(LiveExecutions(self._market, self._account, self._records.cursor(self._account))) as stream:
+        cursor = self._records.cursor(self._account)
+        with closing(LiveExecutions(self._market, self._account, cursor, self._save)) as stream:
             while page := await stream.page():
                 with self._tenant.store.transaction():
                     for execution in page:
                         self._report(execution)
                     self._records.set_cursor(self._account, execution.cursor)
+
+    def _save(self, cursor: str) -> None:
+        with self._tenant.store.transaction():
+            self._records.set_cursor(self._account, cursor)
 
     def _report(self, execution: Execution) -> None:
         account, kind = execution.account, _EXEC_TYPES[execution.kind]

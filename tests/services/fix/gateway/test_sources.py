@@ -2,6 +2,7 @@
 
 from contextlib import closing
 from decimal import Decimal
+from math import inf
 from types import SimpleNamespace
 
 import pytest
@@ -113,3 +114,34 @@ async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkey
     assert [(x.cursor, x.order, x.transaction, Decimal(amount_text(x.average_price, 8))) for x in found] == [
         (x.cursor, x.order, x.transaction, x.average_price) for x in expected
     ]
+
+
+async def test_a_quiet_stream_survives_a_restart_after_the_index_was_pruned(site, monkeypatch):
+    monkeypatch.setattr(recent_streams, "_MAX_BLOCKS", 2)
+    fetch, query, base, has_passed = Index.executions, Client.query, inf, trio.Event()
+
+    async def pruned(index, account, position, **more):
+        assert position.height >= base, "the index would refuse this position as pruned"
+        return await fetch(index, account, position, **more)
+
+    async def watched(client, kind, *arguments):
+        if kind == "recent" and arguments[2] >= base:
+            has_passed.set()
+        return await query(client, kind, *arguments)
+
+    monkeypatch.setattr(Client, "query", watched)
+    monkeypatch.setattr("p2pledger.services.fix.gateway.executions._SAVE_S", 0)
+    tenant = site.tenant("broker-1", session("ONE", ["broker-1"]), venue=VENUE)
+    async with site.gateway(tenant):
+        await site.enter("broker-2", "sell", 1, "10")
+        base = await site.ledger.client.final_height()
+        with trio.fail_after(PATIENCE_S):
+            await has_passed.wait()
+    await site.enter("broker-1", "buy", 1, "9")
+    for _ in range(4):
+        await site.enter("broker-2", "sell", 1, "11")
+    monkeypatch.setattr(Index, "executions", pruned)
+    async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
+        one.order("A", "buy", 1, "10")
+        await one.report("A", "0", "0", 0, 1)
+        await one.report("A", "F", "2", 1, 0)
