@@ -86,6 +86,8 @@ class _Write:
     """The entries of concurrent calls, which share one write and one sync."""
 
     entries: list[bytes] = field(default_factory=list)
+    outcomes: list[bytes] = field(default_factory=list)
+    """The entries among them that are outcomes."""
     is_durable: bool = False
     done: trio.Event = field(default_factory=trio.Event)
     error: OSError | None = None
@@ -102,6 +104,9 @@ class Outbox:
         """Bytes of the file."""
         self._writing = trio.Lock()
         self._next_write: _Write | None = None
+        self._unwritten: list[bytes] = []
+        """Outcomes whose write failed. They precede the next one: a refused transaction must not be sent again
+        after a restart, beside the one that replaced it."""
         self._keeping = 0
         """Calls of ``keep`` whose transactions may be in the file, but are not in ``_kept`` yet."""
         self._file = -1 if path is None else self._opened(path)
@@ -185,7 +190,7 @@ class Outbox:
             self._add(kept)
 
     async def settle(self, outcomes: Iterable[Outcome]) -> None:
-        """Record outcomes. They can be learnt again, so this neither waits for the disk nor fails with it."""
+        """Record outcomes. This neither waits for the disk nor fails with it: the next ``keep`` makes them durable."""
         known = [outcome for outcome in outcomes if outcome.id in self._kept]
         for outcome in known:
             self._settle(outcome)
@@ -227,15 +232,19 @@ class Outbox:
         encoded, is_first = [encode(entry) for entry in entries], self._next_write is None
         shared = self._next_write = self._next_write or _Write()
         shared.entries += encoded
+        shared.outcomes += () if durable else encoded
         shared.is_durable |= durable
         with trio.CancelScope(shield=True):
             if is_first:
                 async with self._writing:
                     self._next_write = None
+                    shared.entries[:0] = self._unwritten
                     try:
                         await trio.to_thread.run_sync(self._append, shared)
+                        self._unwritten.clear()
                     except OSError as error:
                         shared.error = error
+                        self._unwritten += shared.outcomes
                     shared.done.set()
             await shared.done.wait()
         if shared.error is not None:

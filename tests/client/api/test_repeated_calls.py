@@ -2,6 +2,8 @@
 
 import errno
 import os
+import resource
+from contextlib import closing
 from itertools import count
 from types import SimpleNamespace
 
@@ -10,7 +12,10 @@ import trio
 
 import p2pledger
 from p2pledger import Ledger, Reason
+from p2pledger.client.api.outbox import Kept, Outbox
+from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, CASH, bonds, give, local, together
+from tests.engine.server import small_node
 
 pytestmark = pytest.mark.slow
 OFFER = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
@@ -90,3 +95,23 @@ async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(t
         [result] = await together(give(ledger))
         assert await bonds(ledger, "broker-2") == before + 1
         assert isinstance(result, p2pledger.Outcome), result.hint
+
+
+async def test_a_refusal_that_met_a_full_disk_is_not_sent_again_after_a_restart(tmp_path):
+    """The program has replaced the refused transaction, and both could settle."""
+    genesis, issue = small_node.genesis_of(1), Issue(small_node.CASH, small_node.BANK, 5)
+    refused, *later = (Kept.of(small_node.signed(genesis, n, issue)[1], f"T-{n}") for n in (1, 2, 3))
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    with closing(Outbox(tmp_path / "outbox")) as box:
+        await box.keep([refused])
+        resource.setrlimit(resource.RLIMIT_FSIZE, (1, limits[1]))
+        try:
+            await box.settle([p2pledger.Outcome(refused.id, 0, 0, int(Reason.CANNOT_PAY_FEE), 0)])
+            [error] = await together(box.keep(later[:1]))
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+        assert error.code == "outbox_failed"
+        await box.keep(later[1:])
+    with closing(Outbox(tmp_path / "outbox")) as box:
+        assert [*box.transactions] == [later[1].id]
+        assert box.named("T-1").outcome.reason is Reason.CANNOT_PAY_FEE
