@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache, partial
+from typing import Any
 
 from p2pledger import core
 from p2pledger.engine.application import NoAnswer, StreamEntry
@@ -11,6 +12,8 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.history.execution_streams import ACCOUNT_STREAMS, account_stream, label_of, streams_of
+from p2pledger.market.history.in_core import events_in_core
+from p2pledger.market.history.packed import views_of
 from p2pledger.market.history.report import told
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.blocks import Header
@@ -34,7 +37,11 @@ def streams(
     if after.table_root(Table.ORDER_BOOKS) == before.table_root(Table.ORDER_BOOKS):
         return {}
     label = cache(partial(label_of, after))
-    found = streams_of(after, executions_of(before, after, header.time_ms, told(outcome, batches)))
+    found: Mapping[bytes, Sequence[Any]]
+    if (rest := events_in_core(header, before, outcome, (), {})) is not None:  # Plain transfers make no executions.
+        found = views_of(rest.journal.packed(header.height, {}, b""))["executions"]
+    else:
+        found = streams_of(after, executions_of(before, after, header.time_ms, told(outcome, batches)))
     return {
         stream: [(*entry, *label(entry[_BOOK])) for entry in entries]
         for stream, entries in found.items()

@@ -11,7 +11,9 @@ import pytest
 from p2pledger import core
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.market.history import by_account
+from p2pledger.market.history.execution_streams import ACCOUNT_STREAMS
 from p2pledger.market.history.packed import packed_of
+from p2pledger.market.serving.streams import streams
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
@@ -40,6 +42,10 @@ def compared(monkeypatch):
         history = HISTORY_OF(*arguments)
         for name in "entries", "causes", "executions", "marks":
             assert getattr(history, name) == getattr(expected, name), (name, history.height)
+        served = streams(arguments[0].header, *arguments[1:])  # What a node pushes has the index's positions.
+        assert {name: [entry[:-6] for entry in entries] for name, entries in served.items()} == {
+            name: entries for name, entries in expected.executions.items() if name.startswith(ACCOUNT_STREAMS)
+        }
         return history
 
     history_of.rests = []
@@ -68,7 +74,8 @@ def test_the_blocks_of_a_walk(compared, monkeypatch, seed):
 
 
 @pytest.mark.parametrize(
-    "name", ["plain", "order", "two-sided", "venue-gross", "cross-register", "omnibus-customers", "netted", "fail"]
+    "name",
+    ["plain", "order", "auction", "two-sided", "venue-gross", "cross-register", "omnibus-customers", "netted", "fail"],
 )
 def test_everyday_business_is_not_left_to_python(compared, business, monkeypatch, name):
     monkeypatch.setitem(business.measure.__globals__, "history_of", compared)
