@@ -226,10 +226,10 @@ def test_a_guard_names_its_rule_and_its_refusal_leaves_no_trace(word: str, monke
     from p2pledger.primitives.chain.transactions import Transfer
 
     world = founded()
-    guard = Watchman(account_flags=AccountFlag.ORDERED, forbids=word)
+    guard = Watchman(account_flags=AccountFlag.POOL, forbids=word)  # The core leaves this flag to Python.
     monkeypatch.setattr(gathered, "GUARDS", (guard,))
     books = world.books
-    set_account_flag(books, BOB, AccountFlag.ORDERED, True)
+    set_account_flag(books, BOB, AccountFlag.POOL, True)
     world.version = posted(world, books)
     before = world.holding("alice", BOND), world.holding("bob", BOND)
     rule = world.refuse("restricted", Transfer(ALICE, BOB, BOND, 10), "alice")
