@@ -347,7 +347,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
 
 def settlements(world: World, trades: Sequence[Instruct], together: int) -> list[core.Columns]:
     """Enter a venue's trades, and return the block that settles them."""
-    entries = [world.signed(trades[at : at + 32], "sse") for at in range(0, len(trades), 32)]
+    entries = [world.signed(trades[at : at + 16], "sse") for at in range(0, len(trades), 16)]
     for at in range(0, len(entries), 32):
         assert all(receipt.succeeded for receipt in world.block(*entries[at : at + 32]))
     settles = [Settle(each.id, SSE) for each in trades]
