@@ -262,7 +262,7 @@ parties read the whole directory.
 
 When a node answers *busy*, the calls of a ledger or client wait in line. After the pause that the node names they send
 64 transactions, and then more with each accepted one. Transactions that met a full block return in the same way, and
-hold up no others. Votes and proposals never wait. A call that is still waiting at its timeout raises `NotFinalInTime`.
+hold up no others. Votes and proposals skip the line. A call that still waits at its timeout raises `NotFinalInTime`.
 
 Only `client.submit` passes *busy* on to the program, with `retry_after_ms`.
 
