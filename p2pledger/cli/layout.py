@@ -341,6 +341,7 @@ _NETWORK: Final = _group(
 _BENCH: Final = _group(
     "bench",
     "Benchmark, tune and simulate.",
+    Entry("compare", "Compare two results.", "measurement.compare:bench_compare"),
     Entry("two-ledgers", "Measure trades across two linked clusters.", "measurement.two_ledgers:speed"),
     Entry("link-faults", "Check those trades while processes are killed.", "measurement.two_ledgers:faults"),
     _moved("tune", "Find the parameters with the lowest latency.", "measurement.tune:tune"),

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from p2pledger.cli.measurement.bench import bench_compare
 from p2pledger.cli.measurement.bench_options import show, tell
+from p2pledger.cli.measurement.compare import bench_compare
 from p2pledger.cli.output import command
 from p2pledger.lab.bench import finality
 from p2pledger.lab.bench.compare import compare
