@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
+from tests.test_examples import EXAMPLES, assert_runs
 
 pytestmark = pytest.mark.slow
 
@@ -75,6 +76,15 @@ def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> 
         assert sorted(path.relative_to(installed) for path in installed.rglob("*") if path.is_file()) == expected
 
 
+def test_the_source_distribution_has_the_examples(tmp_path: Path) -> None:
+    source = copy_sources(tmp_path, for_compiler=False)
+    shutil.copy(REPOSITORY / "MANIFEST.in", source)
+    shutil.copytree(REPOSITORY / "examples", source / "examples")
+    subprocess.run([sys.executable, "setup.py", "-q", "egg_info"], cwd=source, check=True, capture_output=True)
+    listed = (source / "p2pledger.egg-info/SOURCES.txt").read_text().splitlines()
+    assert {f"examples/{example.name}" for example in EXAMPLES} <= set(listed)
+
+
 def environment(home: Path) -> Path:
     """An environment of its own, that sees the libraries of this one, so that nothing is fetched; its Python."""
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", home], check=True)
@@ -102,11 +112,15 @@ def install(python: Path, what: Path | str, **more: str) -> str:
     return done.stdout
 
 
+def outside_checkout() -> dict[str, str]:
+    """The environment variables, without those that could lead to this repository."""
+    return {name: value for name, value in os.environ.items() if not name.startswith(("P2PLEDGER_", "PYTHON", "MYPY"))}
+
+
 def run(python: Path, *arguments: str | Path) -> str:
     """What a program says that runs in a folder of its own, with nothing of this repository but what is installed."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("P2PLEDGER_", "PYTHON", "MYPY"))}
     place = python.parent.parent
-    done = subprocess.run([python, *arguments], cwd=place, env=kept, capture_output=True, text=True)
+    done = subprocess.run([python, *arguments], cwd=place, env=outside_checkout(), capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -125,7 +139,7 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
     assert "reference core" in run(python, "-m", "p2pledger", "version").lower()
 
 
-def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: Path) -> None:
+def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:
     """A compiled core, without the kernels that take a third of the compiler's time."""
     (tmp_path / "source").mkdir()
     source = copy_sources(tmp_path / "source")
@@ -139,6 +153,9 @@ def test_from_a_wheel_the_examples_have_types_and_the_first_one_runs(tmp_path: P
     install(python, wheel)
     assert ("compiled core" in run(python, "-m", "p2pledger", "version")) == core.compiled
     assert_first_example_runs(python)
+    for example in EXAMPLES:
+        copy = shutil.copy(example, tmp_path / f"example_{example.name}")
+        assert_runs(python, copy, tmp_path / example.stem, outside_checkout())
 
     programs = [*examples("README.md"), *examples("docs/reference/python.md")]
     assert len(programs) >= 5

@@ -1,0 +1,64 @@
+"""The programs in examples/ run, have types, stay short and use only public names.
+
+``test_build.py`` runs them from an installed wheel too.
+"""
+
+import ast
+import os
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+REPOSITORY = Path(__file__).resolve().parent.parent
+EXAMPLES = sorted(REPOSITORY.glob("examples/*.py"))
+MAX_LINES = {"chat.py": 30, "validation_benchmark.py": 30, "key_value_store.py": 60}
+each_example = pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
+
+
+def assert_runs(python, example, folder, environment):
+    """It ends by itself with exit code 0, prints a result and no warning, and leaves no file."""
+    folder.mkdir()
+    done = subprocess.run(
+        [python, example],
+        cwd=folder,
+        env={**environment, "HOME": str(folder), "TMPDIR": str(folder)},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=120,
+    )
+    assert (done.returncode, done.stderr) == (0, ""), f"{example.name}\n{done.stdout}{done.stderr}"
+    assert done.stdout
+    assert list(folder.iterdir()) == []
+
+
+@pytest.mark.slow
+@each_example
+def test_example_runs(example, tmp_path):
+    assert_runs(sys.executable, example, tmp_path / "folder", os.environ)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not EXAMPLES, reason="there are no examples")
+def test_examples_pass_strict_type_checks():
+    """The project's own settings let it use the cache of ``make lint``."""
+    command = [sys.executable, "-m", "mypy", "--strict", *EXAMPLES]
+    done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@each_example
+def test_example_is_short(example):
+    assert len(example.read_text("utf-8").splitlines()) <= MAX_LINES.get(example.name, 60)
+
+
+@each_example
+def test_example_imports_only_public_names(example):
+    for node in ast.walk(ast.parse(example.read_text("utf-8"))):
+        if isinstance(node, ast.ImportFrom) and node.module.partition(".")[0] == "p2pledger":
+            exported = getattr(import_module(node.module), "__all__", ())
+            for alias in node.names:
+                assert alias.name in exported or import_module(f"{node.module}.{alias.name}").__all__
