@@ -37,6 +37,7 @@ from p2pledger.lab.load.cluster_queries import open_world, supply_of
 from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.reasons import sentence_of
 
 __all__ = ["Settings", "StoragePlan", "measure_storage", "rows_of", "run_storage"]
 
@@ -236,6 +237,9 @@ async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> No
                     )
                 while open_ids:
                     for outcome in await anext(settlements):
+                        if outcome.code:
+                            why = sentence_of(outcome.code) if outcome.reason is None else outcome.reason.title
+                            raise P2PLedgerError("the ledger refused a trade", why=why, code="bad_workload")
                         open_ids.discard(outcome.id)
                         done += 1
                 progress.show(trio.current_time() - began_s, plan.trades / max(done, 1), done)

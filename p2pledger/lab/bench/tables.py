@@ -22,7 +22,13 @@ def histogram_of(run: Mapping[str, Any]) -> Histogram:
 
 
 def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:
-    """Median and 99th percentile of all runs together, and the interval of each from drawing whole runs."""
+    """Median and 99th percentile of all runs together, and the interval of each from drawing whole runs.
+
+    All are None if no run has a latency, as when every transaction was refused.
+    """
+    histograms = [histogram for histogram in histograms if len(histogram)]
+    if not histograms:
+        return dict.fromkeys(PERCENTILES)
     merged = _merged(histograms)
     columns: dict[str, Any] = {}
     for name, share in (("p50", 0.50), ("p99", 0.99)):
