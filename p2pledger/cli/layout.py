@@ -342,6 +342,8 @@ _BENCH: Final = _group(
     "bench",
     "Benchmark, tune and simulate.",
     Entry("compare", "Compare two results.", "measurement.compare:bench_compare"),
+    Entry("load", "Load a running network, and measure the time to finality.", "measurement.bench_load:load"),
+    Entry("merge", "Join the results of several load generators.", "measurement.bench_load:merge"),
     Entry("two-ledgers", "Measure trades across two linked clusters.", "measurement.two_ledgers:speed"),
     Entry("link-faults", "Check those trades while processes are killed.", "measurement.two_ledgers:faults"),
     _moved("tune", "Find the parameters with the lowest latency.", "measurement.tune:tune"),

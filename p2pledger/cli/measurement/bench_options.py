@@ -149,6 +149,13 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     for name, value in results.summary.items() if with_summary else ():
         if name == "stages":
             print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")
+        elif name == "outcomes":
+            if any(line["outcome"] != "committed" for line in value):
+                print(f"\nTransactions by outcome:\n{_rows_text(value)}")
+        elif name == "generators":
+            print(f"\nEach generator:\n{_rows_text(value)}")
+        elif name == "missing_generators":
+            continue  # The note names them.
         elif name == "kinds":
             print(f"\nBusiness that ended as expected, by kind:\n{_rows_text(value)}")
         elif name == "broadcast":

@@ -11,6 +11,8 @@
 It gets the world that the harness knows (``World``: brokers, instruments, moneys) and a ``random.Random`` that follows
 from the seed, and yields a finite or endless sequence of trades. It is read once, before anything is
 measured. Other securities and moneys than those of the world may be used.
+
+An asynchronous generator is a *script* instead: it has a set-up and yields any transactions (``load/workload.py``).
 """
 
 from __future__ import annotations
@@ -18,30 +20,50 @@ from __future__ import annotations
 import random
 import sys
 import traceback
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from contextlib import contextmanager, redirect_stdout
 from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
+from inspect import isasyncgenfunction
 from itertools import islice
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from p2pledger.client.access.consortium import suggestion
 from p2pledger.lab.load.trades import Trade, World
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.lab.load.workload import Request, Setup
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["trades_of"]
 
 _HINT: Final = "It takes (world, random generator) and yields p2pledger.lab.load.trades.Trade.plain(...)"
+Script: TypeAlias = Callable[[Setup], AsyncGenerator[Request, None]]
+
+
+def script_of(name: str) -> Script | None:
+    """Return the script of this name, or None for any other workload."""
+    module, _, function = name.rpartition(":")
+    if not (module and function) or name.startswith(("tape:", "file:")):
+        return None
+    with user_code(name):
+        found = _function_of(module, function)
+    return found if isasyncgenfunction(found) else None
 
 
 def trades_of(name: str, world: World, dice: random.Random, count: int) -> Iterator[Trade]:
     """The first ``count`` trades that the function of this name gives. InvalidInput says where it went wrong."""
     module, _, function = name.rpartition(":")
-    made = _run(name, lambda: _function_of(module, function)(world, dice))
+    with user_code(name):
+        found = _function_of(module, function)
+        if isasyncgenfunction(found):
+            hint = "Use it with 'bench finality' or 'bench load'"
+            raise InvalidInput(f"{name} has a set-up, and this benchmark takes only trades", hint=hint, code="usage")
+        made = found(world, dice)
     if not isinstance(made, Iterable):
         raise InvalidInput(f"{name} gave {type(made).__name__}, no trades", hint=_HINT, code="bad_workload")
-    trades = _run(name, lambda: list(islice(made, count)))
+    with user_code(name):
+        trades = list(islice(made, count))
     for number, trade in enumerate(trades):
         if not isinstance(trade, Trade):
             what = f"trade {number + 1} of {name} is a {type(trade).__name__}"
@@ -49,7 +71,7 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
         yield trade
 
 
-def _function_of(module: str, name: str) -> Callable[[World, random.Random], Any]:
+def _function_of(module: str, name: str) -> Callable[..., Any]:
     found = _module_of(module)
     function = getattr(found, name, None)
     if not callable(function):
@@ -75,15 +97,23 @@ def _module_of(name: str) -> ModuleType:
     return module
 
 
-def _run(name: str, work: Callable[[], Any]) -> Any:
-    """Whatever goes wrong in somebody's function is told with its line, and is no fault of the harness."""
+@contextmanager
+def user_code(name: str, function: Callable[..., Any] | None = None) -> Iterator[None]:
+    """Report an error in a workload with its line, preferably in the file of ``function``.
+
+    Its prints go to the standard error, since the standard output carries results.
+    """
     try:
-        return work()
-    except InvalidInput:
-        raise
+        with redirect_stdout(sys.stderr):
+            yield
     except Exception as error:
-        last = traceback.extract_tb(error.__traceback__)[-1]
-        why = f"{type(error).__name__}: {error}"
+        frames, file = traceback.extract_tb(error.__traceback__), function and function.__code__.co_filename
+        own = [frame for frame in frames if frame.filename == file and Path(file).parent != Path(__file__).parent]
+        last = (own or frames)[-1]
         is_import = last.filename.startswith("<frozen")  # no module, or none that Python can read: the error says where
         where = "" if is_import else f"{last.filename}, line {last.lineno}"
+        if isinstance(error, P2PLedgerError):
+            error.where = ", ".join(filter(None, (where if own else "", error.where)))
+            raise
+        why = f"{type(error).__name__}: {error}"
         raise InvalidInput(f"workload {name} failed", where=where, why=why, code="bad_workload") from None

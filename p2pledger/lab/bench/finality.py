@@ -10,7 +10,7 @@ Where a node keeps an index, a row also says whether its rate is *sustained*, by
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -36,7 +36,7 @@ COLUMNS: Final = (
     "offered_per_s", "committed_per_s", "arrivals", *PERCENTILES, "committed", "rejected", "timed_out", "unfinished",
     "lag_p99_ms", "blocks_per_s", "cores_used", "runs", "saturated", "correct", "faults", "cpu_per_block_ms",
     "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "service_cpu_per_trade_us",
-    "index_lag_s", "index_lag_max_s", "sustained", "why",
+    "index_lag_s", "index_lag_max_s", "sustained", "why", "reasons",
 )  # fmt: skip
 """Fields of a row, in their order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
@@ -86,6 +86,12 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         progress.say(f"run {number} of {len(plans)}: {plan.workload}, {plan.arrivals}")
         results.add_run(fresh_run("settling", asdict(plan), progress))
         results.keep(rows_of(list(results.runs())))
+    finish(results)
+    return results
+
+
+def finish(results: Results, more: Mapping[str, Any] | None = None) -> None:
+    """Complete a result with the rows and the summary of its runs, and ``more`` entries of the summary."""
     runs = list(results.runs())
     rows = rows_of(runs)
     stages = [
@@ -95,13 +101,33 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
         for line in stage_rows(row["arrivals"], group)
     ]
     summary = {"kinds": kind_rows(runs), "stages": stages, "broadcast": broadcast_rows(runs)}
-    results.finish(rows, {name: lines for name, lines in summary.items() if lines})
-    return results
+    found = {name: lines for name, lines in summary.items() if lines}
+    results.finish(rows, {"outcomes": outcome_rows(runs), **found, **(more or {})})
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """One row for each way of arrival, in the order in which they first came."""
     return [_row(group) for group in _by_arrivals(runs)]
+
+
+def outcome_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """For each load, the transactions after the warm-up by outcome, and how many of the refusals were ``expected``."""
+    rows = []
+    for group in _by_arrivals(runs):
+        counts = {name: sum(run[name] for run in group) for name in ("committed", "timed_out", "unfinished")}
+        expected = total_by_reason(group, "expected")
+        rows += [
+            {"arrivals": group[0]["plan"]["arrivals"], "outcome": outcome}
+            | {"transactions": count, "expected": expected.get(outcome, 0)}
+            for outcome, count in (counts | total_by_reason(group, "rejected")).items()
+            if count or outcome == "committed"
+        ]
+    return rows
+
+
+def total_by_reason(runs: Sequence[Mapping[str, Any]], name: str) -> dict[str, int]:
+    """Add up the ``rejected`` or ``expected`` of runs, the commonest reason first."""
+    return dict(sum((Counter[str](run.get(name, {})) for run in runs), Counter[str]()).most_common())
 
 
 def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -174,6 +200,7 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         "saturated": saturated,
         "correct": not faults,
         "faults": "; ".join(faults),
+        "reasons": "; ".join(f"{reason} {count:,}" for reason, count in total_by_reason(runs, "rejected").items()),
     }
     if not faults and all(run.get("index_lags") for run in runs):
         row["index_lag_s"] = round(median(final_lag_s(run["index_lags"], run["plan"]["seconds"]) for run in runs), 3)
@@ -194,7 +221,7 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
     """Return the reasons for which a run with an index could not go on at its rate; none if it could."""
     plan, why = run["plan"], []
-    if run["rejected"] or run["timed_out"] or run["unfinished"] or histogram_of(run).over:
+    if run["rejected"] != run.get("expected", {}) or run["timed_out"] or run["unfinished"] or histogram_of(run).over:
         why.append("transactions were rejected or late")
     backlog = [(at_s, due - final) for at_s, due, final in run["series"] if plan["warmup_s"] <= at_s < plan["seconds"]]
     if len(backlog) > 1 and least_squares(backlog).slope > _MAX_BACKLOG_GROWTH * run["offered_per_s"]:
@@ -208,21 +235,21 @@ def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
     """Blocks per second, cores of all validators, and the processor time of an average one per block and per trade.
 
     A figure is None where its divisor is zero. Runs stored by e67925b lack ``wall_s``: their processor time and blocks
-    cover the whole run, whose length is taken from its series.
+    cover the whole run, whose length is taken from its series. Runs of ``bench load`` have no figures of the nodes.
     """
     nodes = run["nodes"]
-    if all(node.get("wall_s") for node in nodes):
+    if nodes and all(node.get("wall_s") for node in nodes):
         cores = sum(node["cpu_s"] / node["wall_s"] for node in nodes)
         blocks_per_s = fmean(node["blocks"] / node["wall_s"] for node in nodes)
     else:
         wall_s = max([run["plan"]["seconds"], *(point[0] for point in run["series"])])
         cores, blocks_per_s = sum(node["cpu_s"] for node in nodes) / wall_s, run["blocks"] / wall_s
-    each, trades_per_s = cores / len(nodes), run["committed_per_s"]
+    trades_per_s = run["committed_per_s"]
     return {
         "blocks_per_s": blocks_per_s,
-        "cores_used": cores,
-        "cpu_per_block_ms": 1e3 * each / blocks_per_s if blocks_per_s else None,
-        "cpu_per_trade_us": 1e6 * each / trades_per_s if trades_per_s else None,
+        "cores_used": cores if nodes else None,
+        "cpu_per_block_ms": 1e3 * cores / len(nodes) / blocks_per_s if nodes and blocks_per_s else None,
+        "cpu_per_trade_us": 1e6 * cores / len(nodes) / trades_per_s if nodes and trades_per_s else None,
     } | {
         f"{name}_cpu_per_trade_us": 1e6 * used / trades_per_s if trades_per_s else None
         for name, used in run.get("cores", {}).items()

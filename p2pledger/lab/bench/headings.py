@@ -45,6 +45,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "p50_ms": "median (ms)",
         "p99_ms": "99th percentile (ms)",
         "paced_ms": "least time between blocks (ms)",
+        "reasons": "reasons of the rejected",
         "restart_s": "start from the disk (s)",
         "saturated": "generator too late",
         "service_cpu_per_trade_us": "gateway or web CPU per message (us)",
@@ -74,6 +75,7 @@ _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first
 _VERDICTS: Final = ("correct", "sustained", "passed")
 TEXTS: Final = frozenset(
     {"arrivals", "check", "faults", "figure", "item", "kind", "near", "node", "refusal", "stage", "what", "why"}
+    | {"member", "outcome", "reasons"}
 )
 """Columns of words: they are read from the left, and may take several lines."""
 

@@ -88,6 +88,8 @@ def page(results: Results) -> str:
     summary = f"<h2>Summary</h2>{_facts(facts)}" if facts else ""
     title = "p2pledger bench tune" if results.kind == "tune" else f"p2pledger bench {escape(results.kind)}"
     clock = "Times are wall-clock times of real processes; loopback is not a wide-area network."
+    if "load" in results.arguments:
+        title, clock = "p2pledger bench load", "Times are wall-clock times at the generators."
     if results.kind == "year":
         clock = "Blocks, views, reports and the comparison are measured in processor time."
     return (
@@ -193,12 +195,13 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
         [Line("committed", tuple((row["offered_per_s"], row["committed_per_s"]) for row in rows))],
     )
     yield _curves("Share of all trades that were final within a time (unfinished trades are the gap at the top)", runs)
-    yield plot(
-        "Processors used by all validators together",
-        "trades offered per second",
-        "cores",
-        [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in rows))],
-    )
+    if "load" not in results.arguments:
+        yield plot(
+            "Processors used by all validators together",
+            "trades offered per second",
+            "cores",
+            [Line("cores", tuple((row["offered_per_s"], row["cores_used"]) for row in rows))],
+        )
 
 
 def stages_plot(title: str, rows: Sequence[Mapping[str, Any]]) -> str:

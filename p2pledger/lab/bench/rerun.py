@@ -21,6 +21,9 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
     measure: Callable[[Path, Progress], Results]
     try:
         match before.kind:
+            case "finality" if "load" in before.arguments:
+                hint = "Repeat the command: it needs the running network and its keys"
+                raise InvalidInput("results of 'bench load' cannot be rerun from their folder", hint=hint, code="usage")
             case "finality":
                 measure = partial(finality.measure_finality, finality.Settings.of(before.arguments))
             case "gossip":

@@ -99,6 +99,12 @@ class Results:
         number = len(list((self.folder / _RUNS).glob("*.json"))) + 1
         _write(self.folder / _RUNS / f"{number:03d}.json", json.dumps(values))
 
+    def discard_if_empty(self) -> None:
+        """Empty the folder again if no run was kept, so that the next attempt can use it."""
+        if not any((self.folder / _RUNS).iterdir()):
+            (self.folder / _RUNS).rmdir()
+            (self.folder / _MANIFEST).unlink()
+
     def runs(self) -> Iterator[dict[str, Any]]:
         """All runs in the order in which they ended."""
         for path in sorted((self.folder / _RUNS).glob("*.json")):

@@ -5,6 +5,7 @@
     3  every order is followed to its end, or until its client has waited as long as the limit says
     4  the gate: all nodes agree on one chain and one state root, every order is accounted for, supply is conserved by
        the ledger's own count and by books that share no code with it. A run that fails here has no figures.
+       These books know only trades, so a user's script (``load/workload.py``) is not recounted.
 
 Percentiles are over all orders that fell due after the warm-up: those that timed out or did not end count as over the
 limit, and so do those that were refused for lack of capacity (*busy*) until their client gave up.
@@ -13,6 +14,7 @@ limit, and so do those that were refused for lack of capacity (*busy*) until the
 from __future__ import annotations
 
 import os
+import random
 import time
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -25,7 +27,7 @@ from typing import Any, Final, Self
 
 import trio
 
-from p2pledger.client.access.consortium import BANK, node_directory, validator_names
+from p2pledger.client.access.consortium import BANK, DEPOSITORIES, node_directory, validator_names
 from p2pledger.client.access.development import development_parameters, finality_s, lasting, with_overrides
 from p2pledger.client.access.directory import usage_of
 from p2pledger.cluster.local import Cluster
@@ -36,6 +38,7 @@ from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server.tracing import TRACE_FILE, clock_us, read_trace
 from p2pledger.lab.bench.capacity_vote import put_in_force, terms_to_vote
 from p2pledger.lab.bench.credit import CreditDesk
+from p2pledger.lab.bench.custom_workload import Script, script_of
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import child_of, patient_index, sample_lags, wait_indexed
 from p2pledger.lab.bench.instructions import ThousandLegs
@@ -46,6 +49,7 @@ from p2pledger.lab.bench.priority import ahead_of_others
 from p2pledger.lab.bench.program_desk import ProgramDesk
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.propagation import BlockTimes, block_times
+from p2pledger.lab.bench.request_desk import WorkloadLedger, signed_requests
 from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.through.calls import Calls
@@ -64,7 +68,8 @@ from p2pledger.lab.load.orders import Order, OrderDesk
 from p2pledger.lab.load.session import ClientSession
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.timer import alarm
-from p2pledger.lab.load.trades import TradeSource
+from p2pledger.lab.load.trades import TradeSource, World
+from p2pledger.lab.load.workload import Setup
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
 from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
@@ -79,7 +84,7 @@ _Desk = CreditDesk | NettingDesk | ProgramDesk
 _DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk, PROGRAMS: ProgramDesk}
 _SAMPLE_S: Final = 0.25
 """Time between two points of the series."""
-_SLOT_S: Final = 0.001
+SLOT_S: Final = 0.001
 """Least time within which orders fall due that travel together."""
 _OPEN_WITHIN_S: Final = 120.0
 _AGREE_WITHIN_S: Final = 60.0
@@ -90,7 +95,7 @@ _LAG_LIMIT_MS: Final = 1.0
 _LAG_SHARE: Final = 0.05
 """Lateness that it is allowed where that is more, as a share of the median latency. Orders wait for a third of it at
 most, so that several travel in one message: it costs the same whatever it carries."""
-_IN_MEMORY: Final = 100_000
+IN_MEMORY: Final = 100_000
 """Signed orders that wait in memory. Further ones wait in a file."""
 NATIVE: Final = "native"
 LIBRARY: Final = "library"
@@ -136,14 +141,15 @@ class Plan:
 
     def check(self) -> Self:
         """InvalidInput or BadConfiguration where it cannot be run."""
-        workload(self.workload, 1, self.seed, money_register=BANK)
-        if not 0 <= self.warmup_s < self.seconds:
-            why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
-            raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
-        if self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
-            raise InvalidInput("the limit, the validators and the gateways must be positive", code="usage")
-        if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("the window and the limit must be finite", code="usage")
+        if script_of(self.workload) is None:
+            workload(self.workload, 1, self.seed, money_register=BANK)
+        elif self.through != NATIVE:
+            what, why = (
+                f"{self.through} cannot carry the workload {self.workload}",
+                "its requests are signed in advance",
+            )
+            raise InvalidInput(what, why=why, code="usage")
+        self.check_window()
         if self.engine not in ENGINES:
             raise InvalidInput(
                 f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
@@ -157,9 +163,19 @@ class Plan:
         names = validator_names(self.validators)
         if self.network:
             Topology.parse(self.network).check_names(names)
-        if all(moment < self.warmup_s for moment in _moments(self)):
-            raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
         return self
+
+    def check_window(self) -> None:
+        """The part of ``check`` that does not concern the cluster."""
+        if not 0 <= self.warmup_s < self.seconds:
+            why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
+            raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
+        if self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
+            raise InvalidInput("the limit, the validators and the gateways must be positive", code="usage")
+        if not isfinite(self.seconds) or not isfinite(self.limit_s):
+            raise InvalidInput("the window and the limit must be finite", code="usage")
+        if all(moment < self.warmup_s for moment in moments_of(self)):
+            raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
 
     def _check_interface(self) -> None:
         if self.through == NATIVE:
@@ -183,7 +199,7 @@ class Plan:
 
     def moments(self) -> list[float]:
         """When orders fall due, in seconds. InvalidInput for arrivals that are none."""
-        return list(_moments(self))
+        return list(moments_of(self))
 
     def cluster_parameters(self) -> Parameters:
         in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
@@ -198,7 +214,7 @@ class Plan:
         return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, seconds)
 
 
-def _moments(plan: Plan) -> Iterator[float]:
+def moments_of(plan: Plan) -> Iterator[float]:
     """``Plan.moments``, one at a time."""
     moments = Arrivals.parse(plan.arrivals).due_s(plan.seconds, plan.seed)
     yield next(moments, 0.0)
@@ -268,6 +284,8 @@ class Run:
     """(seconds after the opening of the window, the median latency of the last 500 committed orders)."""
     cores: dict[str, float] = field(default_factory=dict)
     """The processors that ``generator``, ``index`` and an interface's ``service`` used after the warm-up."""
+    expected: dict[str, int] = field(default_factory=dict)
+    """The part of ``rejected`` that a user's workload has asked for."""
 
     @property
     def is_correct(self) -> bool:
@@ -297,15 +315,9 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
     ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to its own end.
     """
     plan.check()
-    count = sum(1 for _ in _moments(plan))
-    source = workload(plan.workload, count, plan.seed, money_register=BANK)
-    if source.count < count:
-        raise InvalidInput(
-            f"{plan.workload} has {source.count:,} trades, and {count:,} are scheduled",
-            why="the load would end within the window, so its rate would be meaningless",
-            hint=f"With these arrivals it lasts for --seconds {next(islice(_moments(plan), source.count, None)):.1f}",
-            code="usage",
-        )
+    count = sum(1 for _ in moments_of(plan))
+    script = script_of(plan.workload)
+    source = trades_for(plan, count) if script is None else TradeSource(World(BROKERS, (), (), {}), iter(()), count, "")
     if plan.workload == MARKET and count > MAX_TRANSACTIONS:
         what = f"market has {MAX_TRANSACTIONS:,} transactions, and {count:,} are scheduled"
         raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
@@ -325,10 +337,23 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
             network=network if plan.network else None,
             trace=plan.trace or plan.stages,
             degree=plan.degree,
-            opening=False,
+            opening=script is not None,  # A script finds the sample assets, as in 'cluster up'.
             index=plan.has_index,
         )
-        return await _run_on(cluster, plan, count, source, progress, meanwhile)
+        return await _run_on(cluster, plan, count, source, script, progress, meanwhile)
+
+
+def trades_for(plan: Plan, count: int) -> TradeSource:
+    """Return the ``count`` trades of a plan. Raises InvalidInput if its workload has fewer."""
+    source = workload(plan.workload, count, plan.seed, money_register=BANK)
+    if source.count < count:
+        raise InvalidInput(
+            f"{plan.workload} has {source.count:,} trades, and {count:,} are scheduled",
+            why="the load would end within the window, so its rate would be meaningless",
+            hint=f"With these arrivals it lasts for --seconds {next(islice(moments_of(plan), source.count, None)):.1f}",
+            code="usage",
+        )
+    return source
 
 
 async def _run_on(
@@ -336,12 +361,14 @@ async def _run_on(
     plan: Plan,
     count: int,
     source: TradeSource,
+    script: Script | None,
     progress: Progress,
     meanwhile: _Task | None,
 ) -> Run:
     async with cluster, alarm() as sleep_until, AsyncExitStack() as stack:
-        progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
-        await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
+        if script is None:
+            progress.say(f"opening the ledger: {source.world.assets_count:,} assets")
+            await open_world(cluster, source.world, timeout_s=max(_OPEN_WITHIN_S, _FINALITIES * _final_s(plan)))
         market = None
         if plan.workload == MARKET:
             market = MarketDesk(cluster, source.world, plan.seed, plan.investors)
@@ -350,15 +377,23 @@ async def _run_on(
         if terms := terms_to_vote(plan.parameters, cluster.genesis.parameters):
             progress.say(f"voting for {', '.join(f'{name}={value}' for name, value in terms.items())}")
             await put_in_force(cluster, terms)
+        scripted = None
+        if script is not None:
+            member, keypairs = DEPOSITORIES[0], cluster.consortium.member_keys.values()
+            ledger = WorkloadLedger(await cluster.client(member), keypairs)
+            setup = Setup(ledger, member, random.Random(plan.seed), count, progress.say)
+            scripted = await stack.enter_async_context(signed_requests(plan.workload, script, setup, cluster.directory))
         async with cluster.connect() as client:
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
         venue = _DESKS[plan.workload](cluster, source.world, valid_until) if plan.workload in _DESKS else None
         flow = OrderFlowDesk(cluster, source.world, valid_until, plan.seed) if plan.workload == ORDERS else market
         calls = await _calls(stack, cluster, plan, flow)
-        if venue is not None:
+        if scripted is not None:
+            orders: Iterator[Order] = scripted
+        elif venue is not None:
             await venue.prepare()
-            orders: Iterator[Order] = map(venue.sign, source.trades)
+            orders = map(venue.sign, source.trades)
         elif flow is not None:
             await flow.prepare(count, calls.send if calls is not None and plan.through == "fix" else None)
             orders = flow.orders()
@@ -369,27 +404,28 @@ async def _run_on(
         else:
             desk = OrderDesk(cluster.consortium, plan.seed)
             orders = (desk.sign(trade, valid_until) for trade in source.trades)
-        books = Books(source.world)
-        if flow is None:
-            orders = _entered(orders, books)
-        progress.say(f"signing {count:,} orders")
-        if count > _IN_MEMORY:
+        books = None
+        if scripted is None:
+            books = Books(source.world)
+            orders = _entered(orders, books) if flow is None else orders
+            progress.say(f"signing {count:,} orders")
+        if scripted is None and count > IN_MEMORY:
             spool = stack.enter_context(closing(Spool(orders, count, cluster.directory)))
-            await spool.prepare(plan.seconds * (1 - _IN_MEMORY / count), ahead=_IN_MEMORY)
+            await spool.prepare(plan.seconds * (1 - IN_MEMORY / count), ahead=IN_MEMORY)
             orders = spool
         if calls is not None:
             orders = calls.prepared(orders)
         recorder = Recorder(count) if plan.stages else None
         load = Generator(
             orders if recorder is None else recorder.watch(orders),
-            moments=_moments(plan),
+            moments=moments_of(plan),
             count=count,
             nodes=len(cluster.nodes),
             gateways=plan.gateways,
             connect=lambda index: _gateway(cluster, index, recorder) if calls is None else nullcontext(calls),
             patience_s=plan.limit_s,
-            signed_ahead=_IN_MEMORY,
-            slot_s=_SLOT_S,
+            signed_ahead=IN_MEMORY,
+            slot_s=SLOT_S,
             tries_again=plan.tries_again,
             sleep_until=sleep_until,
         )
@@ -402,7 +438,7 @@ async def _run_on(
                 recorder.ended(ended)
             if market is not None:
                 market.ended(ended)
-            if flow is None and (venue is not None or any(ended.codes)):
+            if books is not None and flow is None and (venue is not None or any(ended.codes)):
                 for flight, code in zip(ended.flights, ended.codes, strict=True):
                     if code:
                         _reverse(flight.order, books)
@@ -433,10 +469,10 @@ async def _run_on(
                 others.start_soon(market.run_beside, ended)
             if plan.has_index:
                 await others.start(_measure_index, cluster, plan, load, index_lags)
-            others.start_soon(_measure_cores, processes, plan, load, cores)
+            others.start_soon(measure_cores, processes, plan, load, cores)
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
-            nursery.start_soon(_sample, load, plan, tally, series, progress)
+            nursery.start_soon(sample_series, load, plan, tally, series, progress)
             # A user's program has no real-time priority, and would starve the nodes with it.
             with ahead_of_others() if calls is None else nullcontext():
                 await load.run()
@@ -465,9 +501,8 @@ async def _run_on(
     # The nodes have ended: their traces are whole.
     times = _block_times(cluster.directory, weights, plan, opened_us)
     nodes = [usage[name] for name in cluster.nodes]
-    run = _result(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
+    run = run_of(plan, load, tally, series, nodes, faults, last_height - height, nullified, times)
     stages = read_breakdown(journeys, cluster.directory, weights)
-    run = replace(run, kinds=dict(tally.kinds), medians_ms=tuple(tally.medians_ms))
     return replace(run, stages=stages, index_lags=tuple(index_lags), cores=cores)
 
 
@@ -530,9 +565,10 @@ async def _gateway(cluster: Cluster, index: int, recorder: Recorder | None) -> A
         yield session if recorder is None else RecordingSession(session, cluster.nodes[index], recorder)
 
 
-async def _sample(
+async def sample_series(
     load: Generator, plan: Plan, tally: Tally, series: list[tuple[float, int, int]], progress: Progress
 ) -> None:
+    """Record the backlog and the median latency until cancelled, and adapt the generator's slot to the latter."""
     await load.opened.wait()
     while True:
         await trio.sleep(_SAMPLE_S)
@@ -542,7 +578,7 @@ async def _sample(
             median_s = percentile(sorted(tally.recent_s), 0.5)
             tally.medians_ms.append((round(elapsed_s, 3), round(1_000 * median_s, 3)))
             if plan.through == NATIVE:  # Calls gain nothing by leaving together.
-                load.slot_s = max(_SLOT_S, _LAG_SHARE / 3 * median_s)
+                load.slot_s = max(SLOT_S, _LAG_SHARE / 3 * median_s)
         progress.show(elapsed_s, plan.seconds, tally.committed)
 
 
@@ -595,7 +631,7 @@ async def _measure_index(
         lags += await sample_lags(client, index, load.started_s, plan.seconds)
 
 
-async def _measure_cores(processes: Mapping[str, int], plan: Plan, load: Generator, cores: dict[str, float]) -> None:
+async def measure_cores(processes: Mapping[str, int], plan: Plan, load: Generator, cores: dict[str, float]) -> None:
     """Read the processor time of other processes than the nodes, at the same moments."""
     await load.opened.wait()
     await trio.sleep_until(load.started_s + plan.warmup_s)
@@ -609,13 +645,13 @@ async def _judge(
     cluster: Cluster,
     plan: Plan,
     load: Generator,
-    books: Books,
+    books: Books | None,
     tally: Tally,
     first_height: int,
     flow: OrderFlowDesk | None,
 ) -> tuple[tuple[str, ...], int]:
     """The gate: what is wrong, and how high the chain is."""
-    faults = [f"{count:,} transactions of {what}" for what, count in tally.surprises.items()]
+    faults = tally.faults()
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
     standings = await wait_agreement(cluster, within_s, load.last_height)
     if gone := [name for name in cluster.nodes if name not in standings]:
@@ -626,15 +662,16 @@ async def _judge(
     try:
         async with cluster.connect() as client:
             await load.find_late(lambda orders: look_up(client, orders))
-            if flow is not None:
+            if books is not None and flow is not None:
                 executed = tally.committed - tally.refused_as_expected
                 faults += await flow.recount(client, books, range(first_height + 1, height + 1), executed)
-            else:
+            elif books is not None:
                 for flight in load.flights.values():
                     _reverse(flight.order, books)
             supply, findings = await supply_of(client)
-            holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
-            faults += [*findings, *books.compare(supply, holdings)]
+            faults += findings
+            if books is not None:
+                faults += books.compare(supply, await holdings_of(client, cluster.consortium.member_keys, list(supply)))
     except UNREACHABLE as error:
         faults.append(f"no node could be asked at the end: {error}")
     if load.count != tally.ended + len(load.flights):
@@ -699,7 +736,7 @@ def _block_times(directory: Path, weights: Mapping[str, int], plan: Plan, opened
     return tuple(times for times in block_times(Timelines(traces), weights) if first_us <= times.made_us < last_us)
 
 
-def _result(
+def run_of(
     plan: Plan,
     load: Generator,
     tally: Tally,
@@ -710,6 +747,7 @@ def _result(
     nullified: int,
     times: tuple[BlockTimes, ...],
 ) -> Run:
+    """Return the figures of a generator that has ended. Orders that are still in flight count as over the limit."""
     latencies, committed = tally.latencies, len(tally.latencies)
     missing = [flight for flight in load.flights.values() if flight.due_s >= plan.warmup_s]
     latencies.add_missing(len(missing))
@@ -735,4 +773,7 @@ def _result(
         series=tuple(series),
         nodes=tuple(usage),
         faults=faults,
+        kinds=dict(tally.kinds),
+        medians_ms=tuple(tally.medians_ms),
+        expected=dict(tally.expected),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Final
 
 from p2pledger.lab.bench.histogram import Histogram
@@ -12,8 +13,15 @@ from p2pledger.primitives.reasons import Reason
 
 _RECENT: Final = 500
 _MAX_LAG_US: Final = 3_600_000_000
+_expected_of: Final = attrgetter("order.expected")
+_TITLES: Final = {int(reason): reason.title for reason in Reason}
 _OF_OVERLOAD: Final = frozenset({Reason.BUSY, Reason.NOT_READY, Reason.BLOCK_FULL, Reason.UNKNOWN_TRADING_ORDER})
 """Refusals of load that is shed, and of the cancellation of an order that was shed."""
+
+
+def _title(code: int) -> str:
+    """A node of a later release may know more reasons."""
+    return _TITLES.get(code) or f"reason_{code}"
 
 
 class Tally:
@@ -23,6 +31,8 @@ class Tally:
         self._warmup_s, self._seconds = warmup_s, seconds
         self.latencies = Histogram(round(1_000_000 * limit_s))
         self.rejected: Counter[str] = Counter()
+        self.expected: Counter[str] = Counter()
+        """The part of ``rejected`` that a user's workload has asked for."""
         self.lags = Histogram(_MAX_LAG_US)
         self.recent_s: deque[float] = deque(maxlen=_RECENT)
         self.medians_ms: list[tuple[float, float]] = []
@@ -53,9 +63,22 @@ class Tally:
                 self.surprises[f"{kind} ended with {Reason(code).title} instead of {Reason(expected).title}"] += 1
         return ended._replace(codes=codes)
 
+    def _check_expected(self, ended: Ended) -> None:
+        """Compare the outcomes of the orders that are meant to be refused. They stay out of the latencies."""
+        for flight, code in zip(ended.flights, ended.codes, strict=True):
+            if not (expected := flight.order.expected):
+                continue
+            if code == expected:
+                if flight.due_s >= self._warmup_s:
+                    self.expected[_title(code)] += 1
+            elif code not in _OF_OVERLOAD:
+                self.surprises[f"the workload ended with {_title(code)} instead of {_title(expected)}"] += 1
+
     def add(self, ended: Ended) -> None:
         if ended.flights and ended.flights[0].order.kind:
             ended = self._by_kind(ended)
+        elif any(map(_expected_of, ended.flights)):
+            self._check_expected(ended)
         flights, ended_s, warmup_s = ended.flights, ended.ended_s, self._warmup_s
         self.ended += len(flights)
         self.order_bytes += sum([len(flight.order.data) for flight in flights])
@@ -63,7 +86,7 @@ class Tally:
         if any(ended.codes):
             pairs = list(zip(moments, ended.codes, strict=True))
             for code, count in Counter(code for due_s, code in pairs if code and due_s >= warmup_s).items():
-                self.rejected[Reason(code).title] += count
+                self.rejected[_title(code)] += count
             moments = [due_s for due_s, code in pairs if not code]
         self.committed += len(moments)
         if warmup_s <= ended_s < self._seconds:
@@ -73,6 +96,9 @@ class Tally:
         if self.on_wait is not None:
             for due_s in moments:
                 self.on_wait(due_s, ended_s)
+
+    def faults(self) -> list[str]:
+        return [f"{count:,} transactions of {what}" for what, count in self.surprises.items()]
 
     def add_lag(self, lag_s: float) -> None:
         self.lags.add(round(1_000_000 * lag_s))

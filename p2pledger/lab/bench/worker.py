@@ -19,7 +19,7 @@ __all__ = ["main"]
 
 
 def _tell(key: str, value: Any) -> None:
-    print(json.dumps({key: value}), flush=True)
+    print(json.dumps({key: value}), file=sys.__stdout__, flush=True)  # A workload's prints are redirected.
 
 
 def _tell_error(**error: str) -> None:

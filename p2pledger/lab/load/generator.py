@@ -56,6 +56,8 @@ _SIGNING_SLICE_S: Final = 0.0002
 _SIGNING_PAUSE_S: Final = 0.005
 _RECONNECT_S: Final = 0.2
 """Pause before a gateway connects again."""
+_LEAD_S: Final = 0.1
+"""Time for which the opening of the window is announced."""
 _MIN_PAUSE_MS: Final = 5
 _USEFUL_SHARE: Final = 2 / 3
 """Of its client's patience, after which an order in a backlog would probably be final too late."""
@@ -302,12 +304,17 @@ class Generator:
 
     # --- the window -------------------------------------------------------------------------------------------------
 
-    async def run(self) -> None:
-        """Connects all gateways, opens the window, and returns when every trade has ended or was given up."""
+    async def run(self, start_s: float | None = None) -> None:
+        """Connects all gateways, opens the window, and returns when every trade has ended or was given up.
+
+        ``start_s`` fixes the opening, on Trio's clock. If the gateways connect after it, that counts as lag.
+        """
         async with trio.open_nursery() as nursery:
             for gateway in self.gateways:
                 await nursery.start(self._run_gateway, gateway)
-            self.started_s = trio.current_time() + 0.1
+            self.started_s = trio.current_time() + _LEAD_S if start_s is None else start_s
+            if start_s is not None:
+                await trio.sleep_until(start_s - _LEAD_S)
             self.opened.set()
             nursery.start_soon(self._sign_the_rest)
             nursery.start_soon(self._give_up)

@@ -12,7 +12,7 @@ import os
 import tempfile
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import fields
 from itertools import islice
 from operator import attrgetter
@@ -80,7 +80,11 @@ class Spool(Iterator[Order]):
     def _sign(self, count: int) -> None:
         count = min(count, self._unsigned)
         self._unsigned -= count
-        for order in islice(self._source, count):
+        self.extend(islice(self._source, count))
+
+    def extend(self, orders: Iterable[Order]) -> None:
+        """Add orders that are signed already."""
+        for order in orders:
             trade, more = _values(order.trade), [*map(_values, order.more)]
             self._back.append((trade, order.id, order.valid_until, order.data, more, order.kind, order.expected))
         if len(self._back) >= _BLOCK_ORDERS:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -35,9 +36,9 @@ def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]
     # What became final after its client had given up is committed, and late all the same.
     if late := max(histogram.over, run["timed_out"] + run["unfinished"]):
         why.append(f"{late:,} orders were not committed before the drain limit")
-    if rejected := sum(run["rejected"].values()):
-        why.append(f"{rejected:,} orders were rejected")
-    p99_us = histogram.percentile_us(0.99)
+    if rejected := Counter(run["rejected"]) - Counter(run.get("expected", {})):
+        why.append(f"{rejected.total():,} orders were rejected ({', '.join(rejected)})")
+    p99_us = histogram.percentile_us(0.99) if len(histogram) else None
     if p99_us is None or p99_us > 1000 * objective_ms:
         why.append(f"p99 is {histogram.text(0.99)} ms")
     plan = run["plan"]

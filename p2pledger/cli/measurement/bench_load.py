@@ -1,0 +1,150 @@
+"""p2pledger bench load and bench merge: load a running network, from one generator or several."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2pledger.cli.measurement.bench_options import (
+    OutOption,
+    SecondsOption,
+    SeedOption,
+    WarmupOption,
+    Watched,
+    folder_of,
+    show,
+)
+from p2pledger.cli.options import DEFAULT_DIRECTORY, JsonOption
+from p2pledger.cli.output import ExitCode, command, say
+from p2pledger.primitives.errors import InvalidInput
+
+
+@command
+def load(
+    directory: Annotated[
+        Path,
+        typer.Option(
+            "--directory", "-d", envvar="P2PLEDGER_DIRECTORY", help="The directory of a cluster or an institution."
+        ),
+    ] = DEFAULT_DIRECTORY,
+    rates: Annotated[
+        str,
+        typer.Option("--rates", metavar="R,R,...", help="This generator's transactions per second; a row for each."),
+    ] = "100",
+    arrivals: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--arrivals", metavar="HOW", help="A row instead of --rates: poisson:R, ramp:A-B, burst:R,N or trace:FILE."
+        ),
+    ] = None,
+    workload: Annotated[
+        str,
+        typer.Option(
+            "--workload",
+            metavar="NAME",
+            help="dvp, transfers, hot-account, tape:FOLDER, file:FILE or FILE.py:FUNCTION.",
+        ),
+    ] = "dvp",
+    nodes: Annotated[
+        list[str] | None,
+        typer.Option("--node", help="A node to send to; repeatable. Default: the institution's, or all of a cluster."),
+    ] = None,
+    seconds: SecondsOption = 20.0,
+    warmup: WarmupOption = 3.0,
+    limit: Annotated[
+        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
+    ] = 10.0,
+    retries: Annotated[
+        bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
+    ] = True,
+    runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 1,
+    generator: Annotated[
+        str, typer.Option("--generator", metavar="I/N", help="This is generator I of N, which share a --start.")
+    ] = "1/1",
+    start: Annotated[
+        str,
+        typer.Option("--start", metavar="TIME", help="When the first run begins: Unix seconds, or 2026-03-02T10:00Z."),
+    ] = "",
+    every: Annotated[
+        float | None,
+        typer.Option(
+            "--every",
+            metavar="SECONDS",
+            min=0.5,
+            max=1e7,
+            help="The time from the --start of one run to the next. Default: twice the sum of --seconds and --limit.",
+        ),
+    ] = None,
+    seed: SeedOption = 1,
+    out: OutOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Load a running network, and measure the time to finality.
+
+    Trades run between 16 new accounts for each run, in a test security and the test money XTS. These are defined in the
+    directory's own register, and stay on the ledger with the accounts. Only a workload with its own set-up can move
+    other holdings. The member pays the network's fees, if it has any.
+
+    \b
+    Examples: p2pledger bench load --rates 100,500 --runs 3
+              p2pledger bench load -d csd --generator 1/2 --start 2026-03-02T10:00Z --out first
+              p2pledger bench load -d alder --workload mine.py:payments
+    """
+    import trio
+
+    from p2pledger.lab.bench.finality import Settings
+    from p2pledger.lab.bench.live import Target, measure_load
+    from p2pledger.lab.bench.settlement_run import Plan
+
+    part = re.fullmatch(r"([0-9]{1,4})/([0-9]{1,4})", generator.strip())
+    if part is None:
+        raise InvalidInput(f"--generator cannot be {generator!r}", hint="The second of four is 2/4", code="usage")
+    number, count = map(int, part.groups())
+    target = Target(directory, tuple(nodes or ()), number, count, _read_start_ms(start) if start else None, every)
+    ways = arrivals or [f"fixed:{rate.strip()}" for rate in rates.split(",")]
+    plan = Plan(workload, ways[0], seconds, warmup, limit, seed=seed, tries_again=retries)
+    folder = folder_of("load" if count == 1 else f"load-{number}of{count}", out)
+    with Watched() as watched:
+        results = trio.run(measure_load, Settings(tuple(ways), runs, plan), target, folder, watched, say)
+    show(results, as_json)
+
+
+@command
+def merge(
+    folders: Annotated[list[Path], typer.Argument(help="The result folders of the generators.")],
+    out: OutOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Join the results of generators that loaded one network together.
+
+    Counts and histograms are added. The exit code is 1 if a generator is missing, or one of its runs was not correct.
+
+    \b
+    Example: p2pledger bench merge first second --out both
+    """
+    from p2pledger.lab.bench import merge as merging
+
+    results = merging.merge(folders, folder_of("merged", out))
+    missing = results.summary["missing_generators"]
+    if missing:
+        say(f"missing generators: {', '.join(map(str, missing))}")
+    show(results, as_json)
+    if missing:
+        raise SystemExit(ExitCode.FAILED)
+
+
+def _read_start_ms(text: str) -> int:
+    """Read Unix seconds or an ISO 8601 time. Generators may be in different time zones, so it needs an offset."""
+    from contextlib import suppress
+    from datetime import datetime
+
+    if re.fullmatch(r"[0-9]{1,10}(\.[0-9]+)?", text):
+        return round(1000 * float(text))
+    with suppress(ValueError):
+        if (time := datetime.fromisoformat(text)).tzinfo is not None and time.year < 9_000:
+            return round(1000 * time.timestamp())
+    hint = "Give Unix seconds, or a time with its offset, such as 2026-03-02T10:00:00+01:00"
+    raise InvalidInput(f"--start cannot be {text!r}", hint=hint, code="usage")

@@ -1,0 +1,350 @@
+"""``p2pledger bench load``: open-loop load on a running network, reached through a directory.
+
+The network may be a real one, so the load stays apart from its business. A workload of trades runs between new test
+accounts, in test assets; only a user's script can name anything else. No node is started, stopped or recounted.
+
+The results have the format of ``bench finality``. ``arguments["load"]`` identifies the network and the generator, and
+each run has its ``start_ms``, so that ``merge.py`` can join the results of generators that ran together.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import random
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2pledger.client.access.development import block_ms
+from p2pledger.client.access.remote import Remote
+from p2pledger.client.api.client import CannotConnect, Client, RequestFailed
+from p2pledger.client.api.names import rows_of_kind
+from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+from p2pledger.lab.bench.custom_workload import Script, script_of
+from p2pledger.lab.bench.finality import Settings, finish, rows_of
+from p2pledger.lab.bench.machine import describe_machine
+from p2pledger.lab.bench.priority import ahead_of_others, may_run_ahead
+from p2pledger.lab.bench.progress import Progress
+from p2pledger.lab.bench.request_desk import WorkloadLedger, signed_requests, valid_heights
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import (
+    IN_MEMORY,
+    SLOT_S,
+    Plan,
+    Run,
+    measure_cores,
+    moments_of,
+    run_of,
+    sample_series,
+    trades_for,
+)
+from p2pledger.lab.bench.tally import Tally
+from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG
+from p2pledger.lab.load.chain import RESTING, UNREACHABLE
+from p2pledger.lab.load.cluster_queries import look_up
+from p2pledger.lab.load.generator import Generator, Session
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.session import ClientSession
+from p2pledger.lab.load.timer import alarm
+from p2pledger.lab.load.trades import TradeSource
+from p2pledger.lab.load.workload import Request, Setup
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.reasons import Reason
+
+_NEED_OWN_CLUSTER: Final = (CREDIT, NETTING, PROGRAMS, THOUSAND_LEG, ORDERS, MARKET, "cross")
+_OPENING_AMOUNT: Final = 10**12
+"""Of each test asset, for each account. The supply has room for 10,000 runs."""
+_SEEDS_APART: Final = 100_000
+"""Between generators; the seeds of one generator's runs are consecutive."""
+_CONNECT_AHEAD_S: Final = 3.0
+_CONNECT_WITHIN_S: Final = 30.0
+_LOOK_AGAIN_S: Final = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The network to load, and this generator's part.
+
+    ``nodes`` receive the load: by default an institution's own node, or all nodes of a cluster. ``generator`` counts
+    from 1 to ``generators``. ``start_ms`` is the Unix time of the first run, and the others follow ``every_s`` apart.
+    Without it, each run begins when it is ready.
+    """
+
+    directory: Path
+    nodes: tuple[str, ...] = ()
+    generator: int = 1
+    generators: int = 1
+    start_ms: int | None = None
+    every_s: float | None = None
+
+    def starts_ms(self, plans: Sequence[Plan]) -> list[int | None]:
+        """Return the start of each run. Raises InvalidInput if the schedule cannot be kept."""
+        if not 1 <= self.generator <= self.generators:
+            raise InvalidInput(f"there is no generator {self.generator} among {self.generators}", code="usage")
+        if self.start_ms is None:
+            if self.generators > 1 or self.every_s is not None:
+                option = "--every" if self.every_s is not None else "--generator"
+                raise InvalidInput(f"{option} needs --start", hint="Give all generators the same time", code="usage")
+            return [None] * len(plans)
+        if self.start_ms < 1000 * time.time():
+            raise InvalidInput(f"the start {time_text(self.start_ms)} has passed", code="usage")
+        every_s = 2 * (plans[0].seconds + plans[0].limit_s) if self.every_s is None else self.every_s
+        if every_s <= plans[0].seconds:
+            raise InvalidInput("--every must be longer than --seconds", code="usage")
+        return [self.start_ms + round(1000 * every_s * number) for number in range(len(plans))]
+
+
+def time_text(unix_ms: int) -> str:
+    return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(
+        timespec="milliseconds" if unix_ms % 1000 else "seconds"
+    )
+
+
+async def measure_load(
+    settings: Settings, target: Target, folder: Path, progress: Progress, say: Callable[[str], None]
+) -> Results:
+    """Run everything and keep it in ``folder``. ``say`` announces each change to the ledger before it is made."""
+    if settings.plan.workload in _NEED_OWN_CLUSTER:
+        hint = "Use dvp, transfers, hot-account, a file of trades, or a workload of your own"
+        raise InvalidInput(f"the workload {settings.plan.workload} needs its own cluster", hint=hint, code="usage")
+    for plan in settings.plans():
+        plan.check_window()
+    starts_ms = target.starts_ms(settings.plans())
+    network = _Network(target)
+    genesis = network.remote.consortium.genesis
+    await network.choose_nodes()
+    async with network.connect() as client:
+        settings = replace(settings, plan=await network.described(client, settings.plan))
+    for plan in settings.plans():
+        _require_valid_throughout(plan, genesis, target.generators)
+    note = f"generator {target.generator} of {target.generators} loaded the network {genesis.name} as {network.member}"
+    note += ", at real-time priority" if may_run_ahead() else ""
+    load: dict[str, Any] = {"network": genesis.name, "genesis_hash": genesis.hash.hex(), "member": network.member}
+    load |= {"generator": target.generator, "generators": target.generators}
+    await trio.Path(folder).mkdir(parents=True, exist_ok=True)
+    arguments = {**settings.values(), "load": load}
+    results = Results.create(folder, "finality", arguments, describe_machine(folder), note)
+    say(f"loading the network {genesis.name} ({genesis.network_id.hex()}) as {network.member}")
+    try:
+        for number, (plan, start_ms) in enumerate(zip(settings.plans(), starts_ms, strict=True), start=1):
+            progress.say(f"run {number} of {len(starts_ms)}: {plan.workload}, {plan.arrivals}")
+            await network.run(plan, start_ms, results, progress, say)
+    except BaseException:
+        results.discard_if_empty()
+        raise
+    finish(results)
+    return results
+
+
+def _require_valid_throughout(plan: Plan, genesis: Genesis, generators: int) -> None:
+    """Transactions are signed in advance, and expire after the network's replay window."""
+    heights = valid_heights(genesis.parameters.replay_window)
+    interval_ms = block_ms(genesis.engine, genesis.parameters)
+    if genesis.engine == "simplex":
+        interval_ms = plan.parameters.get("block_interval_ms", genesis.parameters.block_interval_ms)
+    # An engine that rests makes at most a block for each transaction, and an empty one after it.
+    is_sparse = genesis.engine in RESTING and 2 * generators * sum(1 for _ in moments_of(plan)) <= heights
+    if 1000 * plan.seconds > heights * interval_ms and not is_sparse:
+        raise InvalidInput(
+            f"the transactions of a run of {plan.seconds:g} s could expire before they are sent",
+            why=f"they are signed in advance for {heights:,} blocks, and a block may take only {interval_ms} ms",
+            hint=f"Use more --runs of at most --seconds {heights * interval_ms / 1000:g}",
+            code="usage",
+        )
+
+
+def _between_test_accounts(source: TradeSource) -> Script:
+    """Return the script that settles these trades with a test account for each broker, and in the two test assets."""
+
+    async def script(setup: Setup) -> AsyncGenerator[Request, None]:
+        assets = await setup.define_security(), await setup.define_money()
+        opened = await setup.open_accounts(len(BROKERS), holding=dict.fromkeys(assets, _OPENING_AMOUNT))
+        accounts = dict(zip(BROKERS, map(bytes.fromhex, opened), strict=True))
+        security, money = map(asset_id, assets)
+        for trade in source.trades:
+            if trade.is_cross:
+                what = f"trade {trade.number + 1} crosses between registers"
+                raise InvalidInput(what, why="the test security has only one", code="bad_workload")
+            seller, buyer = accounts[trade.seller], accounts[trade.buyer]
+            payment = [Transfer(buyer, seller, money, trade.price)] if trade.price else []
+            yield Request([Transfer(seller, buyer, security, trade.quantity), *payment])
+
+    return script
+
+
+class _Network:
+    """A running network, as one member reaches it."""
+
+    def __init__(self, target: Target) -> None:
+        self._target = target
+        self.remote = remote = Remote(target.directory)
+        consortium = remote.consortium
+        if remote.institution is not None:
+            candidates = [remote.institution.card.name]
+        else:
+            candidates = [each.depository for each in consortium.genesis.registers]
+            candidates = [name for name in candidates if name in consortium.member_keys] + [*consortium.member_keys]
+        if not consortium.member_keys:
+            raise InvalidInput("there is no member key to sign with", where=str(target.directory), code="no_key")
+        self.member = candidates[0]
+        self._nodes: list[str] = []
+        """The empty name is an institution's own node, or a validator while that one cannot serve."""
+
+    @asynccontextmanager
+    async def connect(self, node: str = "") -> AsyncIterator[Client]:
+        async with self.remote.connect(self.member, node) as client:
+            await client.submit([])  # If the node takes no submissions, the client moves now and not under load.
+            yield client
+
+    async def choose_nodes(self) -> None:
+        named = self._target.nodes
+        for node in named or ([""] if self.remote.institution else [one.name for one in self.remote.state.nodes]):
+            with suppress(*(() if named or not node else UNREACHABLE)):
+                async with self.connect(node) as client:
+                    if node and not (await client.standing()).takes_submissions:
+                        raise InvalidInput(f"node {node} takes no submissions", code="read_only")
+                self._nodes.append(node)
+        if not self._nodes:
+            raise CannotConnect("no node takes submissions", where=str(self._target.directory))
+
+    async def described(self, client: Client, plan: Plan) -> Plan:
+        """Return the plan with the network's validators and the parameters in force, and this generator's seed."""
+        parameters = {line.name: line.value for line in (await client.capacity()).statement.parameters}
+        return replace(
+            plan,
+            validators=await _seats(client),
+            engine=client.genesis.engine,
+            parameters=parameters,
+            gateways=len(self._nodes),
+            seed=plan.seed + _SEEDS_APART * (self._target.generator - 1),
+        )
+
+    async def run(
+        self, plan: Plan, start_ms: int | None, results: Results, progress: Progress, say: Callable[[str], None]
+    ) -> None:
+        """Set up, sign and measure one run, and add it to the results."""
+        count, target = sum(1 for _ in moments_of(plan)), self._target
+        script = script_of(plan.workload) or _between_test_accounts(trades_for(plan, count))
+        async with self.connect() as client:
+            ledger = WorkloadLedger(client, self.remote.consortium.member_keys.values(), self.remote.ahead_ms)
+            setup = Setup(
+                ledger, self.member, random.Random(plan.seed), count, say, target.generator, target.generators
+            )
+            async with signed_requests(plan.workload, script, setup, results.folder) as orders:
+                first_block = await _first_block(client)
+                run, opened_ms = await self._measure(plan, orders, count, start_ms, progress)
+                # Before the workload's own clean-up, which may fail.
+                created = {"assets": setup.assets, "accounts": list(setup.accounts)}
+                results.add_run({**run.values(), "start_ms": opened_ms, "first_block": first_block, **created})
+                results.keep(rows_of(list(results.runs())))
+
+    async def _measure(
+        self, plan: Plan, orders: Iterator[Order], count: int, start_ms: int | None, progress: Progress
+    ) -> tuple[Run, int]:
+        """Return the run, and the Unix time at which its window opened."""
+        tally, series, cores = Tally(plan.warmup_s, plan.seconds, plan.limit_s), list[Any](), dict[str, float]()
+        async with alarm() as sleep_until:
+            load = Generator(
+                orders,
+                moments=moments_of(plan),
+                count=count,
+                nodes=len(self._nodes),
+                gateways=plan.gateways,
+                connect=self._gateway,
+                patience_s=plan.limit_s,
+                signed_ahead=IN_MEMORY,
+                slot_s=SLOT_S,
+                tries_again=plan.tries_again,
+                sleep_until=sleep_until,
+            )
+            load.on_ended, load.on_lag = tally.add, tally.add_lag
+            await load.sign_ahead()
+            if start_ms is not None:
+                await _wait_for_start(start_ms, progress)
+            async with self.connect() as client:
+                height = (await client.status()).final_height
+            progress.say(f"{count:,} transactions, {plan.arrivals}, for {plan.seconds:g} s")
+            offset_s = time.time() - trio.current_time()
+            async with trio.open_nursery() as others, trio.open_nursery() as nursery:
+                others.start_soon(measure_cores, {"generator": os.getpid()}, plan, load, cores)
+                nursery.start_soon(sample_series, load, plan, tally, series, progress)
+                nursery.start_soon(_require_opening, load)
+                with ahead_of_others(), _without_collections():
+                    await load.run(None if start_ms is None else start_ms / 1000 - offset_s)
+                nursery.cancel_scope.cancel()
+        blocks = max(0, load.last_height - height)
+        await self._find_late(load, plan.limit_s)
+        faults = tally.faults()
+        if expired := tally.rejected[Reason.EXPIRED.title]:
+            faults.append(f"{expired:,} transactions expired: the network made too many blocks after they were signed")
+        run = run_of(plan, load, tally, series, (), tuple(faults), blocks, 0, ())
+        return replace(run, cores=cores), start_ms or round(1000 * (load.started_s + offset_s))
+
+    @asynccontextmanager
+    async def _gateway(self, index: int) -> AsyncIterator[Session]:
+        async with self.connect(self._nodes[index]) as client:
+            yield ClientSession(client, client.settlements())
+
+    async def _find_late(self, load: Generator, within_s: float) -> None:
+        """Look up the transactions that were given up, until no more of them become final."""
+        with trio.move_on_after(within_s + _LOOK_AGAIN_S), suppress(*UNREACHABLE):  # Then they stay timed out.
+            before = None
+            while load.flights and len(load.flights) != before:
+                before = len(load.flights)
+                await trio.sleep(_LOOK_AGAIN_S)
+                async with self.connect() as client:
+                    await load.find_late(lambda orders: look_up(client, orders))
+
+
+async def _seats(client: Client) -> int:
+    rows = await rows_of_kind(client, Table.VALIDATORS)
+    return len(ValidatorsRow.decode(rows[max(rows)]).members) if rows else len(client.genesis.validators)
+
+
+async def _first_block(client: Client) -> str:
+    """Return a digest that tells apart two clusters of one seed, which have the same genesis; "" if there is none."""
+    try:
+        return sha256((await client.block(1)).block).hexdigest()
+    except RequestFailed:
+        return ""
+
+
+async def _wait_for_start(start_ms: int, progress: Progress) -> None:
+    gc.collect()
+    left_s = start_ms / 1000 - time.time()
+    if left_s < 0:
+        what = f"this generator was ready {-left_s:.1f} s after the start {time_text(start_ms)}"
+        raise P2PLedgerError(what, hint="Leave more time with --start and --every", code="start_missed")
+    progress.say(f"waiting {left_s:.0f} s, until {time_text(start_ms)}")
+    await trio.sleep(max(0, left_s - _CONNECT_AHEAD_S))
+
+
+async def _require_opening(load: Generator) -> None:
+    """A gateway tries to connect for ever."""
+    with trio.move_on_after(_CONNECT_WITHIN_S):
+        await load.opened.wait()
+        return
+    raise CannotConnect(f"no node accepted the generator within {_CONNECT_WITHIN_S:g} s")
+
+
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """A garbage collection in the window would be a stall of the generator, not of the ledger."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()

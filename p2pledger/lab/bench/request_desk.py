@@ -1,0 +1,175 @@
+"""Runs the set-up of a user's workload (``load/workload.py``), and signs its requests into a spool.
+
+Names and signers are resolved by the library, many requests at a time so that their reads share messages. Salts and
+keys are random, so no two generators or runs produce the same account, record or transaction.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.ledger import Ledger, Written
+from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.submissions import groups_of
+from p2pledger.lab.bench.custom_workload import Script, user_code
+from p2pledger.lab.bench.order_desk import NO_TRADE
+from p2pledger.lab.load.orders import Order
+from p2pledger.lab.load.spool import Spool
+from p2pledger.lab.load.workload import Request, Setup
+from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.values import field_value
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.fields import Account
+
+_GROUP: Final = 1_024
+_TASKS: Final = 128
+_ENDED: Final = object()
+_MAX_NODE_LAG: Final = 100
+"""Blocks by which a node may be behind the one that told the height, and still accept the transactions."""
+
+
+def valid_heights(replay_window: int) -> int:
+    """Return the number of blocks for which a request is valid once it is signed."""
+    return replay_window - min(_MAX_NODE_LAG, replay_window // 10)
+
+
+class WorkloadLedger(Ledger):
+    """A ledger that can also build a transaction without sending it."""
+
+    async def operations(self, written: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
+        """Return the operations that ``all_of`` would send."""
+        return await self._made(self._plain(written))
+
+    @property
+    def keypairs(self) -> Collection[Keypair]:
+        return self._keypairs
+
+
+@asynccontextmanager
+async def signed_requests(name: str, script: Script, setup: Setup, folder: Path) -> AsyncIterator[Spool]:
+    """Give ``setup.count`` signed orders, which wait in ``folder``. The workload is closed when the block ends."""
+    with user_code(name, script):
+        requests = script(setup)
+    try:
+        with closing(Spool(iter(()), 0, folder)) as spool:
+            await _Desk(name, script, setup).fill(spool, requests)
+            await spool.prepare(0, ahead=0)
+            yield spool
+    finally:
+        with user_code(name, script):
+            await requests.aclose()
+
+
+class _Desk:
+    def __init__(self, name: str, script: Script, setup: Setup) -> None:
+        assert isinstance(setup.ledger, WorkloadLedger)
+        self._name, self._script, self._setup, self._ledger = name, script, setup, setup.ledger
+        self._keys: dict[bytes, list[Keypair]] = {}
+        self._member = b""
+        self._fee = self._valid_until = 0
+
+    async def fill(self, spool: Spool, requests: AsyncGenerator[Request, None]) -> None:
+        setup, client = self._setup, self._ledger.client
+        for first in range(0, setup.count, _GROUP):
+            group = await self._read(requests, range(first, min(first + _GROUP, setup.count)))
+            if not first:
+                await self._ledger.names(fresh=True)  # With the parties that the set-up has registered.
+                self._fee = await client.least_fee()
+                self._member, _ = await self._ledger.signing((), payer=setup.member)
+                fees = f"; {setup.member} pays a fee of {self._fee:,} for each operation" if self._fee else ""
+                setup.say(f"signing {setup.count:,} transactions{fees}")
+            self._valid_until = await client.final_height() + valid_heights(client.genesis.parameters.replay_window)
+            spool.extend(await self._signed(group, first))
+
+    async def _read(self, requests: AsyncGenerator[Request, None], numbers: range) -> list[Request]:
+        group = []
+        with user_code(self._name, self._script):
+            for number in numbers:
+                if (request := await anext(requests, _ENDED)) is _ENDED:
+                    what = f"{self._name} has {number:,} requests, and {self._setup.count:,} are scheduled"
+                    raise InvalidInput(what, hint="Yield at least setup.count", code="bad_workload")
+                if not isinstance(request, Request):
+                    what = f"request {number + 1} of {self._name} is a {type(request).__name__}"
+                    raise InvalidInput(what, hint="Yield p2pledger.lab.load.workload.Request", code="bad_workload")
+                group.append(request)
+        return group
+
+    async def _signed(self, group: Sequence[Request], first: int) -> list[Order]:
+        orders, failures = dict[int, Order](), dict[int, P2PLedgerError]()
+
+        async def work(waiting: Iterator[tuple[int, Request]]) -> None:
+            for number, request in waiting:
+                if failures:
+                    break
+                try:
+                    orders[number] = await self._sign(request)
+                except P2PLedgerError as error:
+                    failures[number] = error
+                except (TypeError, ValueError, OverflowError, AttributeError) as error:  # A value of the wrong type.
+                    why = f"{type(error).__name__}: {error}"
+                    failures[number] = InvalidInput("this request is not valid", why=why, code="bad_workload")
+
+        numbered = enumerate(group, first + 1)
+        await work(islice(numbered, 1))  # It fills the caches for the others.
+        async with trio.open_nursery() as nursery:
+            for _ in range(_TASKS):
+                nursery.start_soon(work, numbered)
+        if failures:
+            failure = failures[number := min(failures)]
+            failure.where = ", ".join(filter(None, (f"request {number} of {self._name}", failure.where)))
+            raise failure
+        return [orders[number] for number in sorted(orders)]
+
+    async def _sign(self, request: Request) -> Order:
+        operations: list[Operation] = []
+        for each in request.operations:
+            operations += [each] if isinstance(each, Operation) else await self._ledger.operations([each])
+        if not operations:
+            raise InvalidInput("there is no operation", code="bad_workload")
+        accounts = await self._signers(request, operations)
+        if self._fee and accounts[0].hex() in self._setup.accounts:  # A test account has no native money.
+            accounts = [self._member, *accounts]
+        keypairs = [key for account in accounts for key in self._keys.get(account) or await self._keys_of(account)]
+        network_id, fee = self._ledger.client.genesis.network_id, self._fee * len(operations)
+        transaction = Transaction(network_id, self._valid_until, os.urandom(16), accounts[0], tuple(operations), fee)
+        data, expected = transaction.sign({key.public_key: key for key in keypairs}.values()), Reason(request.expect)
+        groups_of([data])  # It refuses a transaction that fits no message.
+        if request.bad_signature:  # The transaction ends with the scalar of a signature, lowest byte first.
+            data, expected = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:], expected or Reason.BAD_SIGNATURE
+        return Order(NO_TRADE, transaction.id, self._valid_until, data, expected=int(expected))
+
+    async def _signers(self, request: Request, operations: Sequence[Operation]) -> Sequence[bytes]:
+        if request.signed_by:
+            names = [request.signed_by] if isinstance(request.signed_by, str) else request.signed_by
+            return [await self._account(name) for name in names]
+        if len(sources := [each.source for each in operations if isinstance(each, Transfer)]) == len(operations):
+            return sources
+        answer = await self._ledger.client.signers([encode(each.values()) for each in operations])
+        if not answer.statement.accounts:
+            why = "it refers to a record that does not exist yet"
+            raise InvalidInput("its signers are not known", why=why, hint="Name them in signed_by", code="no_signers")
+        return answer.statement.accounts
+
+    async def _account(self, name: str) -> bytes:
+        if name in self._setup.accounts:
+            return bytes.fromhex(name)
+        return bytes(field_value(Account("signed_by"), name, await self._ledger.names()))
+
+    async def _keys_of(self, account: bytes) -> list[Keypair]:
+        if own := self._setup.accounts.get(account.hex()):
+            keypairs = [own]
+        else:
+            ledger = self._ledger
+            keypairs = await keys_for(ledger.client, [account], ledger.keypairs, await ledger.names())
+        self._keys[account] = keypairs
+        return keypairs

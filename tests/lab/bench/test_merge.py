@@ -1,0 +1,97 @@
+"""Joining the results of several generators."""
+
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+from p2pledger.lab.bench import finality
+from p2pledger.lab.bench.merge import merge
+from p2pledger.lab.bench.report import page
+from p2pledger.lab.bench.results import Results
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.primitives.errors import InvalidInput
+from tests.lab.bench.test_results import MACHINE, results, run
+
+START_MS = 1_800_000_000_000
+
+
+def part(folder: Path, generator: int, latencies_ms=(5.0,), *, load=(), plan=(), runs=1, **changes) -> Path:
+    identity = {"network": "bonds", "genesis_hash": "aa", "member": "CSD", "generator": generator, "generators": 3}
+    arguments = {"runs": runs, "plan": asdict(Plan()) | dict(plan), "load": identity | dict(load)}
+    found = Results.create(folder, "finality", arguments, MACHINE, "")
+    for number in range(runs):
+        own = {"start_ms": START_MS + 60_000 * number, "first_block": "bb", "assets": [], "accounts": [str(generator)]}
+        found.add_run(run("fixed:10", list(latencies_ms), nodes=[], cores={"generator": 0.1}, **own | changes))
+    finality.finish(found)
+    return folder
+
+
+def test_percentiles_are_those_of_all_transactions_and_counts_are_added(tmp_path: Path) -> None:
+    folders = [
+        part(tmp_path / "c", 3, [1.0] * 180, rejected={"busy": 2}, series=[[0.9, 4, 3], [2.0, 8, 8]]),
+        part(tmp_path / "a", 1, [2.0] * 9, rejected={"busy": 1, "bad_signature": 7}, expected={"bad_signature": 7}),
+        part(tmp_path / "b", 2, [2.0] * 9, lag_p99_ms=0.9),
+    ]
+    merged = merge(folders, tmp_path / "all")
+    [row] = merged.rows
+    assert (row["p50_ms"], row["p99_ms"]) == (1.0, 2.0)  # The median of the three medians would be 2.
+    assert (row["arrivals"], row["committed"], row["committed_per_s"]) == ("3 x fixed:10", 198, 22.0)
+    assert (row["reasons"], row["lag_p99_ms"], row["cores_used"]) == ("bad_signature 7; busy 3", 0.9, None)
+    assert [tuple(line.values())[1:] for line in merged.summary["outcomes"]] == [
+        ("committed", 198, 0),
+        ("bad_signature", 7, 7),
+        ("busy", 3, 0),
+    ]
+    assert [(line["generator"], line["p50_ms"]) for line in merged.summary["generators"]] == [(1, 2), (2, 2), (3, 1)]
+    [joined] = merged.runs()
+    assert (joined["series"], joined["accounts"]) == ([[0.9, 4, 3], [2.0, 28, 26]], ["1", "2", "3"])
+    assert "bench load" in page(Results.open(tmp_path / "all"))
+
+
+def test_missing_generators_are_named_and_runs_stay_apart(tmp_path: Path) -> None:
+    merged = merge([part(tmp_path / "b", 2, runs=2)], tmp_path / "all")
+    assert (merged.summary["missing_generators"], merged.rows[0]["runs"]) == ([1, 3], 2)
+    assert "missing generators: 1, 3" in merged.note
+
+
+@pytest.mark.parametrize(("changes", "correct"), [({"lag_p99_ms": 80.0}, True), ({"faults": ["wrong"]}, False)])
+def test_one_late_or_wrong_generator_leaves_no_figures(tmp_path: Path, changes: dict, correct: bool) -> None:
+    [row] = merge([part(tmp_path / "a", 1, [5.0] * 900), part(tmp_path / "b", 2, **changes)], tmp_path / "all").rows
+    assert (row["p50_ms"], row["correct"], row["faults"]) == (None, correct, "" if correct else "generator 2: wrong")
+
+
+@pytest.mark.parametrize(
+    ("generator", "changes", "what"),
+    [
+        (1, {}, "generator 1 is there twice"),
+        (2, {"load": {"genesis_hash": "cc"}}, "different networks"),
+        (2, {"first_block": "cc"}, "different networks"),
+        (2, {"load": {"generators": 2}}, "the number of generators is 3 and 2"),
+        (2, {"start_ms": START_MS + 1_000}, r"start of run 1 is 2027-01-15T08:00:00\+00:00 and 2027-01-15T08:00:01"),
+        (2, {"plan": {"seconds": 21.0}}, "--seconds is 20.0 and 21.0"),
+        (2, {"plan": {"warmup_s": 0.0}}, "--warmup"),
+        (2, {"plan": {"limit_s": 5.0}}, "--limit"),
+        (2, {"runs": 2}, "the number of runs is 1 and 2"),
+        (2, {"start_ms": "soon"}, "cannot be read"),
+        (4, {}, "cannot be read"),
+    ],
+)
+def test_results_that_do_not_belong_together_are_refused(
+    tmp_path: Path, generator: int, changes: dict, what: str
+) -> None:
+    with pytest.raises(InvalidInput, match=what):
+        merge([part(tmp_path / "a", 1), part(tmp_path / "b", generator, **changes)], tmp_path / "all")
+    assert not (tmp_path / "all").exists()
+
+
+def test_only_complete_results_of_single_generators_are_merged(tmp_path: Path) -> None:
+    merged = merge([part(tmp_path / "a", 1)], tmp_path / "merged")
+    for other in merged, results(tmp_path / "finality", run("fixed:10", [5.0])):
+        with pytest.raises(InvalidInput, match="not the result of one generator"):
+            merge([other.folder], tmp_path / "all")
+    manifest = tmp_path / "a" / "manifest.json"
+    manifest.write_text(json.dumps(json.loads(manifest.read_text()) | {"status": "partial"}))
+    with pytest.raises(InvalidInput, match="partial"):
+        merge([tmp_path / "a"], tmp_path / "all")
