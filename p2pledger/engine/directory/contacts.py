@@ -31,10 +31,10 @@ _ADDRESS: Final = re.compile(rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_LABEL}(?:\.{_LA
 _MOST_ADDRESS_BYTES: Final = 259
 
 
-def host_and_port(address: str, what: str = "the address") -> tuple[str, int]:
-    """The parts of HOST:PORT. BadConfiguration for anything else."""
+def host_and_port(address: str, what: str = "the address", *, allow_any_port: bool = False) -> tuple[str, int]:
+    """The parts of HOST:PORT. BadConfiguration for anything else, and for port 0 unless ``allow_any_port``."""
     found = _ADDRESS.fullmatch(address) if len(address) <= _MOST_ADDRESS_BYTES else None
-    if found is None or not 0 < int(found[3]) < 65_536:
+    if found is None or not (0 if allow_any_port else 1) <= int(found[3]) < 65_536:
         hint = "For example ledger.bank.example:7400 or [::1]:7400; ports are 1 to 65535"
         raise BadConfiguration(f"{what} {address[:80]!r} is not HOST:PORT", hint=hint)
     return found[1] or found[2], int(found[3])

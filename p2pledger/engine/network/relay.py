@@ -28,6 +28,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import field
 from hashlib import sha256
+from math import inf
 from typing import Final
 
 from p2pledger.engine.network.rate_limits import Allowance
@@ -170,12 +171,17 @@ class Relay:
     """The payloads of one node. ``relays``: pass on what others bring; not where everybody is connected with everybody.
 
     ``degree``: neighbours to which payloads are pushed. ``out`` is to be emptied by the caller after each call.
+    ``patience_ms``: how long a neighbour may take for a payload that it owes. ``shuns``: ignore those with a low score.
     """
 
-    def __init__(self, key: bytes, *, relays: bool, degree: int = 6) -> None:
+    def __init__(
+        self, key: bytes, *, relays: bool, degree: int = 6, patience_ms: int = _PATIENCE_MS, shuns: bool = True
+    ) -> None:
         self._key = key
         self._relays = relays
         self._degree = degree
+        self._patience_ms = patience_ms
+        self._shunned_below = _SHUNNED_BELOW if shuns else -inf
         self._choices = 0
         self.neighbours: dict[bytes, Neighbour] = {}
         self.counters = RelayCounters()
@@ -232,7 +238,7 @@ class Relay:
             # Places are left for those that this node called itself, and these are never refused.
             callers = sum(not self.neighbours[other].is_dialled for other in self._linked())
             is_full = not neighbour.is_dialled and callers >= 2 * self._degree - max(1, self._degree // 3)
-            if is_full or neighbour.score < _SHUNNED_BELOW:
+            if is_full or neighbour.score < self._shunned_below:
                 self._unlink(key, neighbour)
             else:
                 neighbour.is_linked = True
@@ -294,17 +300,23 @@ class Relay:
 
     def accept(self, delivery: Delivery) -> None:
         """What was delivered was found in order: it is passed on, where this node relays."""
+        if self._relays:
+            # The others have heard of a large payload by its head.
+            self.push(delivery, self._linked() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ())
+
+    def push(self, delivery: Delivery, keys: Iterable[bytes]) -> None:
+        """Send a delivered payload to these neighbours unless they have it, and announce it to the others."""
         kept = self._kept.get(delivery.id)
-        if kept is None or not self._relays:
+        if kept is None:
             return
         self._fresh[0].append(delivery.id)
-        if len(kept.messages) > 1:
-            return  # of a large one the others have heard by its head
-        for key, neighbour in self.neighbours.items():
-            if neighbour.is_linked and delivery.id not in neighbour.known:
+        for key in keys:
+            neighbour = self.neighbours[key]
+            if delivery.id not in neighbour.known:
                 neighbour.learns(delivery.id)
                 self.counters.forwarded += 1
-                self._send(key, kept.messages[0], bulk=True)
+                for message in kept.messages:
+                    self._send(key, message, bulk=True)
 
     def reject(self, delivery: Delivery) -> None:
         """What was delivered was not in order: nobody gets it from here, and who brought it is thought less of."""
@@ -335,14 +347,14 @@ class Relay:
         wanted = self._wanted.get(identifier)
         of_one = [coming.head.size_bytes for coming in self._coming.values() if coming.source == key]
         if (
-            (neighbour.score < _SHUNNED_BELOW and (wanted is None or wanted.asked != key))
+            (neighbour.score < self._shunned_below and (wanted is None or wanted.asked != key))
             or len(of_one) >= _MOST_COMING_OF_ONE
             or sum(of_one) + head.size_bytes > _MOST_COMING_OF_ONE_BYTES
             or self._coming_bytes + head.size_bytes > _MOST_COMING_BYTES
         ):
             self.counters.refused += 1
             return
-        self._coming[identifier] = _Coming(head, key, self._now_ms + _PATIENCE_MS)
+        self._coming[identifier] = _Coming(head, key, self._now_ms + self._patience_ms)
         self._coming_bytes += head.size_bytes
         if wanted is None:
             self._want(identifier, key, neighbour)
@@ -363,7 +375,7 @@ class Relay:
         if len(piece.data) != size_bytes or sha256(piece.data).digest() != expected:
             raise PeerFault("a piece of a payload is not the one that its head names", code="bad_piece")
         coming.pieces[piece.index] = piece
-        coming.due_ms = self._now_ms + _PATIENCE_MS
+        coming.due_ms = self._now_ms + self._patience_ms
         for other in coming.waiting:
             self.counters.forwarded += 1
             self._send(other, piece, bulk=True)
@@ -404,7 +416,7 @@ class Relay:
 
     def _hear_of(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
         """A neighbour has it. The first who says so is asked, the others if that one does not keep its promise."""
-        if self._was_seen(identifier) or neighbour.score < _SHUNNED_BELOW:
+        if self._was_seen(identifier) or neighbour.score < self._shunned_below:
             return
         wanted = self._wanted.get(identifier)
         if wanted is not None:
@@ -417,7 +429,7 @@ class Relay:
             self._ask(identifier, key)
 
     def _want(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
-        self._wanted[identifier] = _Wanted(key, self._now_ms + _PATIENCE_MS)
+        self._wanted[identifier] = _Wanted(key, self._now_ms + self._patience_ms)
         neighbour.owes += 1
 
     def _forget(self, identifier: bytes) -> None:
@@ -451,7 +463,7 @@ class Relay:
             if neighbour is not None:
                 self._owes_less(wanted.asked)
                 neighbour.owes += 1
-                wanted.asked, wanted.due_ms = key, self._now_ms + _PATIENCE_MS
+                wanted.asked, wanted.due_ms = key, self._now_ms + self._patience_ms
                 wanted.tries += 1
                 coming = self._coming.get(identifier)
                 if coming is not None:
@@ -466,7 +478,7 @@ class Relay:
         if kept is not None:
             messages: Iterable[Message] = kept.messages[first:]
             items = len(kept.messages) - first
-        elif coming is not None:
+        elif coming is not None and self._relays:
             ready = [coming.pieces[index] for index in sorted(coming.pieces) if index + 1 >= first]
             messages, items = ([coming.head, *ready] if first == 0 else ready), len(coming.head.pieces) // 32
         else:
@@ -527,11 +539,7 @@ class Relay:
     def _tend_mesh(self) -> None:
         linked = self._linked()
         if 3 * len(linked) < 2 * self._degree or len(linked) < min(self._degree, len(self.neighbours)):
-            free = [
-                key
-                for key, it in self.neighbours.items()
-                if not it.is_linked and it.not_before_ms <= self._now_ms and it.score >= _SHUNNED_BELOW
-            ]
+            free = [key for key, it in self.neighbours.items() if self._may_link(it)]
             for key in self._shuffled(free)[: self._degree - len(linked)]:
                 self._link(key, self.neighbours[key])
         elif called := self._own_calls_lacking(linked):
@@ -546,7 +554,7 @@ class Relay:
                 if key not in staying:
                     self._unlink(key, self.neighbours[key])
         for key in linked:
-            if self.neighbours[key].score < _SHUNNED_BELOW:
+            if self.neighbours[key].score < self._shunned_below:
                 self._unlink(key, self.neighbours[key])
 
     def _own_calls_lacking(self, linked: list[bytes]) -> list[bytes]:
@@ -554,12 +562,11 @@ class Relay:
         lacking = self._degree // 3 - sum(self.neighbours[key].is_dialled for key in linked)
         if lacking <= 0:
             return []
-        free = [
-            key
-            for key, it in self.neighbours.items()
-            if it.is_dialled and not it.is_linked and it.not_before_ms <= self._now_ms and it.score >= _SHUNNED_BELOW
-        ]
+        free = [key for key, it in self.neighbours.items() if it.is_dialled and self._may_link(it)]
         return self._shuffled(free)[:lacking]
+
+    def _may_link(self, it: Neighbour) -> bool:
+        return not it.is_linked and it.not_before_ms <= self._now_ms and it.score >= self._shunned_below
 
     def _shuffled(self, keys: list[bytes]) -> list[bytes]:
         """In an order that nobody else can choose, and that is the same in every replay."""

@@ -22,8 +22,10 @@ do. So a session ends in good order before its key has carried too much, and who
 
 from __future__ import annotations
 
+import socket
 from collections import deque
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Final
@@ -155,6 +157,11 @@ class Session:
         if len(self._queue) == 1:
             self.has_work(self)
         return True
+
+    def limit_unsent(self, size_bytes: int) -> None:
+        """Let the kernel hold only this much that it has not sent, so that the queue shows a slow peer's progress."""
+        with suppress(OSError):  # The connection has ended already.
+            self._stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
 
     def shape(self, link: Link | None) -> None:
         """From now on what is sent goes over a modelled link, or over none; what is under way goes on as it is."""

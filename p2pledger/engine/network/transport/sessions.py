@@ -200,6 +200,10 @@ class Sessions:
     def _shape(self, session: Session) -> None:
         session.shape(None if self._link_of is None else self._link_of(session.identity))
 
+    def get(self, number: int) -> Session | None:
+        """Return a session, or None if it has ended."""
+        return self._sessions.get(number)
+
     def send(self, number: int, payload: bytes, *, bulk: bool = False) -> bool:
         """Queue a frame; see Session.send. False also for a session that is no more."""
         session = self._sessions.get(number)
