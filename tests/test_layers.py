@@ -21,8 +21,8 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
     "": "_moved _reference < _core < core < primitives < engine < market < client _released < cluster < oversight"
-    " < services < lab _wrapped < sync < aio pytest_plugin < cli < __main__",
-    "engine": "ledger consensus storage signers < application < node < network < directory rpc < server",
+    " < services < lab _wrapped < sync < aio gossip pytest_plugin < cli < __main__",
+    "engine": "ledger consensus storage signers < application < node < network < directory rpc < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential < access",
@@ -43,7 +43,10 @@ FORBIDDEN = {
 }
 """Package -> what it must not import, although it is below."""
 
-PURE = "primitives engine.ledger engine.consensus engine.node engine.network market"
+PURE = (
+    "primitives engine.ledger engine.consensus engine.node engine.network market"
+    " engine.gossip.envelope engine.gossip.duplicates engine.gossip.links engine.gossip.mesh"
+)
 """These use no clock, randomness or I/O, so the simulator and the server drive the same objects."""
 IMPURE = "engine.network.transport engine.network.certificates market.index market.application"
 """The exceptions within them."""

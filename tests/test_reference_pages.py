@@ -44,6 +44,7 @@ DOCS = Path(__file__).resolve().parent.parent / "docs"
 
 PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.client.api.program_results",
+    "p2pledger.gossip",
     "p2pledger.lab.bench.tune",
     "p2pledger.lab.load.workload",
     "p2pledger.oversight.data.follow",

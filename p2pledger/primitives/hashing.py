@@ -18,8 +18,10 @@ __all__ = [
     "CROSS_SALT_TAG",
     "CROSS_TRADE_TAG",
     "DRAFT_TAG",
+    "ENVELOPE_TAG",
     "FOUNDING_TAG",
     "GENESIS_TAG",
+    "GOSSIP_NETWORK_TAG",
     "HELLO_TAG",
     "KERNEL_TAG",
     "KEY_ACCOUNT_TAG",
@@ -100,6 +102,8 @@ TICKET_TAG: Final = b"p2pl.tk1"
 TICKET_SIGN_TAG: Final = b"p2pl.tg1"
 WALLET_TAG: Final = b"p2pl.wl1"
 CONSENT_TAG: Final = b"p2pl.cs1"
+GOSSIP_NETWORK_TAG: Final = b"p2pl.gn1"
+ENVELOPE_TAG: Final = b"p2pl.gs1"
 
 ZERO_HASH: Final = bytes(32)
 

@@ -1,0 +1,165 @@
+"""Runs the protocol on the program's event loop: reads the clocks, calls the callbacks and fills the subscriptions."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from math import inf
+from typing import Final, TypeVar
+
+from p2pledger.engine.gossip.envelope import RUN_ID_BYTES
+from p2pledger.engine.gossip.loops import current_loop
+from p2pledger.engine.gossip.mesh import Mesh, Message
+from p2pledger.engine.gossip.subscription import Inbox, Signal
+from p2pledger.engine.gossip.transport import LOG, Transport
+from p2pledger.engine.network.effects import OBSERVER, Effect, Event, TimerFired
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError, leaves
+from p2pledger.primitives.hashing import GOSSIP_NETWORK_TAG, tagged_hash
+from p2pledger.primitives.keys import Keypair
+
+_T = TypeVar("_T")
+_WARN_EVERY_S: Final = 10.0
+
+
+class Driver:
+    """The state behind a ``Node``, and the ``Program`` of its transport."""
+
+    def __init__(
+        self,
+        network: str,
+        keypair: Keypair,
+        admit: Callable[[bytes], bool] | None,
+        validate: Callable[[Message], bool] | None,
+    ) -> None:
+        network_hash = tagged_hash(GOSSIP_NETWORK_TAG, network.encode())
+        guarded = None if validate is None else partial(self._ask, "validate", validate)
+        self._admit = admit
+        self._warned_s: dict[str, float] = {}
+        self._has_flushed_last = False
+        self.mesh = Mesh(network_hash, keypair, os.urandom(RUN_ID_BYTES), validate=guarded, warn=self._warn)
+        self.loop = current_loop()
+        self.transport = Transport(LocalEnd(network_hash, keypair, OBSERVER, ""), self, self.loop)
+        self.inboxes: dict[str, list[Inbox]] = {}
+        self.changed = Signal()
+        self.port = 0
+        self.is_open = True
+        self.has_stopped = False
+        self.failure: Exception | None = None
+
+    def check_open(self) -> None:
+        if not self.is_open:
+            hint = "Use it inside of its async with block"
+            raise self.failure or InvalidInput("this node is closed", hint=hint, code="closed")
+
+    async def wait_until(self, condition: Callable[[], object]) -> None:
+        """Wait for a condition on the node's state. Raises if the node closes first."""
+        while not condition():
+            self.check_open()
+            await self.changed.wait()
+
+    def wake_transport(self) -> None:
+        self.loop.notify(self.transport.wake)
+
+    async def finish(self) -> None:
+        """Send the queued messages, and wait until the peers have confirmed them."""
+        self.is_open = False
+        self.loop.notify(self.transport.finish)
+        while not self.has_stopped:
+            await self.changed.wait()
+
+    # The transport calls the following methods.
+
+    def listening(self, port: int) -> None:
+        self.port = port
+        self.changed.wake()
+
+    def admits(self, key: bytes) -> bool:
+        return self.is_open and (self._admit is None or self._ask("admit", self._admit, key))
+
+    def handle(self, events: Sequence[Event]) -> list[Effect]:
+        if self.has_stopped:
+            return []
+        now_ms, missed = _now_ms(), 0
+        if isinstance(events[0], TimerFired):
+            self.mesh.heartbeat(now_ms)
+        for message in self.mesh.handle(events, now_ms, _wall_ms()):
+            for inbox in self.inboxes.get(message.topic, ()):
+                missed += inbox.put(message)
+        if missed:
+            self.mesh.counters.missed += missed
+            self._warn("missed", f"a slow subscriber has missed messages ({self.mesh.counters.missed} so far)")
+        return self._effects(now_ms)
+
+    def flush(self, is_last: bool) -> list[Effect]:
+        now_ms = _now_ms()
+        self.mesh.seal(now_ms, _wall_ms())
+        if is_last:
+            self._has_flushed_last = True
+            self.mesh.targets.clear()
+            for key in self.mesh.links.sessions:
+                self.mesh.links.ping(key)
+        return self._effects(now_ms)
+
+    def stopped(self, error: Exception | None) -> None:
+        if self.has_stopped:
+            return
+        if error is not None:
+            self.failure = _failure_of(error)
+        self.is_open, self.has_stopped = False, True
+        self.mesh.discard_queue("the node was stopped")
+        if self._has_flushed_last:
+            for key in self.mesh.links.unanswered:
+                self._warn("", f"peer {key.hex()} has not confirmed the last messages, and may have lost some")
+        for inboxes in self.inboxes.values():
+            for inbox in inboxes:
+                inbox.close(self.failure)
+        self.changed.wake()
+
+    def _effects(self, now_ms: int) -> list[Effect]:
+        self.changed.wake()
+        if self._has_flushed_last and not self.mesh.links.unanswered:
+            self.loop.notify(self.transport.confirmed)
+        return self.mesh.take_effects(now_ms)
+
+    def _ask(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:
+        """Call one of the program's callbacks. A failure counts as False: any peer might be able to cause it."""
+        try:
+            verdict = callback(argument)
+            if not isinstance(verdict, bool):
+                raise TypeError(f"{name} must return True or False, not {type(verdict).__name__}")
+        except Exception:
+            self.mesh.counters.callback_errors += 1
+            if self._may_warn(name):
+                LOG.exception("%s failed, which counts as False", name)
+            return False
+        return verdict
+
+    def _warn(self, kind: str, sentence: str) -> None:
+        if not kind or self._may_warn(kind):
+            LOG.warning("%s", sentence)
+
+    def _may_warn(self, kind: str) -> bool:
+        if time.monotonic() < self._warned_s.get(kind, -inf) + _WARN_EVERY_S:
+            return False
+        self._warned_s[kind] = time.monotonic()
+        return True
+
+
+def _failure_of(error: Exception) -> P2PLedgerError:
+    first = leaves(error)[0]
+    if isinstance(first, P2PLedgerError):
+        return first
+    failure = NodeStopped("the gossip node has stopped", why=repr(first))
+    failure.__cause__ = error
+    return failure
+
+
+def _now_ms() -> int:
+    return time.monotonic_ns() // 1_000_000
+
+
+def _wall_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,94 @@
+"""Recognises repeated messages by their sequence numbers, in bounded memory.
+
+An origin numbers its messages from 0 in each run. A receiver keeps the ranges of numbers that have arrived, which is
+one range unless messages were lost or overtaken. Neither limit below lets a message through twice:
+
+* When a run has too many gaps, the oldest is closed, and its messages count as duplicates if they still arrive.
+* A run is forgotten only when all its envelopes have expired. If no run can be forgotten, a new one is refused.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+from collections import OrderedDict
+from typing import Final
+
+from p2pledger.engine.gossip.envelope import Envelope
+
+MAX_AGE_MS: Final = 120_000
+"""The most by which an envelope's time may differ from the receiver's clock."""
+MAX_RUNS: Final = 8_192
+MAX_GAPS: Final = 512
+
+
+class Run:
+    """The sequence numbers that have arrived from one run of one origin."""
+
+    __slots__ = ("_bounds", "_count", "newest_ms")
+
+    def __init__(self) -> None:
+        self._bounds = array("Q")
+        """The start and the exclusive end of each range, ascending."""
+        self._count = 0
+        self.newest_ms = 0
+
+    @property
+    def missing(self) -> int:
+        """How many numbers between the lowest and the highest have not arrived."""
+        return self._bounds[-1] - self._bounds[0] - self._count if self._bounds else 0
+
+    def add(self, number: int) -> bool:
+        """Record a number, and return whether it is new."""
+        bounds = self._bounds
+        if bounds and bounds[-1] == number:
+            bounds[-1] = number + 1
+        else:
+            at = bisect_right(bounds, number)
+            if at % 2:
+                return False
+            bounds[at:at] = array("Q", (number, number + 1))
+            if at + 2 < len(bounds) and bounds[at + 2] == number + 1:
+                del bounds[at + 1 : at + 3]
+            if at and bounds[at - 1] == number:
+                del bounds[at - 1 : at + 1]
+            if len(bounds) > 2 * (MAX_GAPS + 1):
+                del bounds[1:3]
+        self._count += 1
+        return True
+
+
+class Runs:
+    """The runs of all origins, the least recently heard first."""
+
+    def __init__(self) -> None:
+        self._runs: OrderedDict[bytes, Run] = OrderedDict()
+        self._forgotten_ms = -1
+        """The newest time of any forgotten run. Its envelopes stay expired even if the clock is set back."""
+        self._forgotten_missing = 0
+
+    @property
+    def missing(self) -> int:
+        return self._forgotten_missing + sum(run.missing for run in self._runs.values())
+
+    def is_expired(self, envelope: Envelope, wall_ms: int) -> bool:
+        return abs(envelope.time_ms - wall_ms) > MAX_AGE_MS or envelope.time_ms <= self._forgotten_ms
+
+    def find(self, envelope: Envelope, wall_ms: int) -> Run | None:
+        """Return the envelope's run, or None if there is no room for it. A new run is stored only by ``keep``."""
+        run = self._runs.get(envelope.origin + envelope.run_id)
+        if run is None and len(self._runs) >= MAX_RUNS:
+            oldest = next(iter(self._runs.values()))
+            if oldest.newest_ms >= wall_ms - MAX_AGE_MS:
+                return None
+            self._runs.popitem(last=False)
+            self._forgotten_ms = max(self._forgotten_ms, oldest.newest_ms)
+            self._forgotten_missing += oldest.missing
+        return Run() if run is None else run
+
+    def keep(self, envelope: Envelope, run: Run) -> None:
+        """Store the run of an envelope from which a message was delivered."""
+        name = envelope.origin + envelope.run_id
+        run.newest_ms = max(run.newest_ms, envelope.time_ms)
+        self._runs[name] = run
+        self._runs.move_to_end(name)

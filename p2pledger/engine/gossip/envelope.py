@@ -1,0 +1,94 @@
+"""The envelope: consecutive messages of one origin under one signature (docs/reference/protocol/gossip.md).
+
+The signature covers the digest of each message rather than its bytes. A node that rejects one message can therefore
+replace it by its digest and still relay the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import Final
+
+from p2pledger.primitives.codec import Fields, decode, encode
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.hashing import ENVELOPE_TAG
+
+MAX_MESSAGE_BYTES: Final = 4 * 1_048_576
+"""The most data in one message, and in one envelope."""
+MAX_TOPIC_BYTES: Final = 255
+MAX_ENTRIES: Final = 1_024
+MAX_RECIPIENTS: Final = 64
+KEY_PREFIX_BYTES: Final = 8
+RUN_ID_BYTES: Final = 8
+_VERSION: Final = 1
+_MAX_ENVELOPE_BYTES: Final = MAX_MESSAGE_BYTES + MAX_ENTRIES * (MAX_TOPIC_BYTES + 64)
+
+Entry = tuple[str, bytes] | bytes
+"""The topic and data of a message, or the digest of a message that a relaying node has removed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Envelope:
+    """Messages with the sequence numbers ``first``, ``first + 1`` and so on.
+
+    ``recipients`` are the key prefixes of the peers to which the origin itself sent the envelope.
+    """
+
+    origin: bytes
+    run_id: bytes
+    first: int
+    time_ms: int
+    recipients: tuple[bytes, ...]
+    entries: tuple[Entry, ...]
+    signature: bytes = b""
+
+    def signed_bytes(self, network: bytes) -> bytes:
+        """Return the bytes that the origin signs. ``network`` is the hash of the network's name."""
+        contents = sha256(b"".join(map(_digest, self.entries))).digest()
+        return ENVELOPE_TAG + encode((network, *self._header(), contents))
+
+    def keeping(self, indexes: Container[int]) -> Envelope:
+        """Return the envelope with all other messages replaced by their digests. The signature stays valid."""
+        entries = (entry if index in indexes else _digest(entry) for index, entry in enumerate(self.entries))
+        return replace(self, entries=tuple(entries))
+
+    def encode(self) -> bytes:
+        return encode((*self._header(), self.entries, self.signature))
+
+    @classmethod
+    def decode(cls, data: bytes) -> Envelope:
+        """Raise PeerFault unless the bytes are an envelope within the limits. The signature is not checked."""
+        values = decode(data, limit_bytes=_MAX_ENVELOPE_BYTES, what="envelope")
+        fields = Fields(values, what="envelope", count=8, version=_VERSION)
+        envelope = cls(
+            fields.binary("origin", 32),
+            fields.binary("run_id", RUN_ID_BYTES),
+            fields.integer("first", most=2**63),
+            fields.integer("time_ms"),
+            fields.binaries("recipients", KEY_PREFIX_BYTES, most=MAX_RECIPIENTS),
+            fields.array("entries", most=MAX_ENTRIES),
+            fields.binary("signature", 64),
+        )
+        if sum(map(_data_bytes, envelope.entries)) > MAX_MESSAGE_BYTES:
+            raise PeerFault(f"an envelope has more than {MAX_MESSAGE_BYTES} bytes of data", code="too_large")
+        return envelope
+
+    def _header(self) -> tuple[object, ...]:
+        return _VERSION, self.origin, self.run_id, self.first, self.time_ms, self.recipients
+
+
+def _digest(entry: Entry) -> bytes:
+    return entry if isinstance(entry, bytes) else sha256(encode(entry)).digest()
+
+
+def _data_bytes(entry: object) -> int:
+    """Return the size of a decoded entry's data. Raises PeerFault if it is not an entry."""
+    if type(entry) is tuple and len(entry) == 2:
+        topic, data = entry
+        if type(topic) is str and type(data) is bytes and 0 < len(topic.encode()) <= MAX_TOPIC_BYTES:
+            return len(data)
+    elif type(entry) is bytes and len(entry) == 32:
+        return 0
+    raise PeerFault("an entry of an envelope is neither a message nor a digest", code="malformed")

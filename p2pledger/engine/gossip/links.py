@@ -1,0 +1,91 @@
+"""Connects a relay, which knows its neighbours by key, to the events and effects of numbered sessions. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
+from p2pledger.engine.network.relay import Delivery, Relay
+from p2pledger.primitives.chain.messages import Ping, Pong, decode_message
+from p2pledger.primitives.errors import PeerFault
+
+
+class Links:
+    """The sessions of one relay. Call ``take_effects`` after using either."""
+
+    def __init__(self, relay: Relay) -> None:
+        self.relay = relay
+        self.sessions: dict[bytes, int] = {}
+        """The session of each neighbour's key."""
+        self.unanswered: Counter[bytes] = Counter()
+        """The neighbours that owe an answer to ``ping``, and how many."""
+        self.faults: list[PeerFault] = []
+        """The faults that ended sessions. The owner empties the list."""
+        self._keys: dict[int, bytes] = {}
+        self._effects: list[Effect] = []
+
+    def handle(self, event: Event, now_ms: int) -> list[Delivery]:
+        """Apply an event of the transport, and return the payloads that it completes."""
+        match event:
+            case Received(number, payload) if number in self._keys:
+                try:
+                    return self._receive(number, payload, now_ms)
+                except PeerFault as fault:
+                    self.blame(self._keys[number], fault)
+            case SessionOpened(number, identity, is_dialled):
+                self.sessions[identity.node_key], self._keys[number] = number, identity.node_key
+                self.relay.opened(identity.node_key, is_dialled=is_dialled)
+            case SessionClosed(number):
+                self._forget(number)
+        return []
+
+    def ping(self, key: bytes) -> None:
+        """Ask a neighbour to confirm that it has handled everything sent to it so far."""
+        self.unanswered[key] += 1
+        self._effects += [*self._relay_effects(), Send(self.sessions[key], Ping(0).encode())]
+
+    def blame(self, key: bytes, fault: PeerFault) -> None:
+        """Disconnect a neighbour that broke the protocol."""
+        self.faults.append(fault)
+        self.disconnect(key, fault.code, str(fault))
+
+    def disconnect(self, key: bytes, code: str, sentence: str) -> None:
+        number = self.sessions.get(key)
+        if number is not None:
+            self._effects.append(Disconnect(number, code, sentence))
+            self._forget(number)
+
+    def take_effects(self) -> list[Effect]:
+        effects, self._effects = self._effects + self._relay_effects(), []
+        return effects
+
+    def _receive(self, number: int, payload: bytes, now_ms: int) -> list[Delivery]:
+        key, message = self._keys[number], decode_message(payload)
+        if isinstance(message, Ping):
+            self._effects.append(Send(number, Pong(message.sent_ms).encode()))
+        elif isinstance(message, Pong):
+            self.unanswered -= Counter([key])
+        else:
+            return self.relay.receive(key, message, now_ms)
+        return []
+
+    def _forget(self, number: int) -> None:
+        key = self._keys.pop(number, None)
+        if key is not None:
+            del self.sessions[key]
+            self.unanswered.pop(key, None)
+            self.relay.closed(key)
+
+    def _relay_effects(self) -> list[Effect]:
+        """Empty the relay's output. A message for several neighbours is encoded once."""
+        effects: list[Effect] = []
+        encoded: dict[int, bytes] = {}
+        for outgoing in self.relay.out:
+            number = self.sessions.get(outgoing.key)
+            if number is not None:
+                payload = encoded.get(id(outgoing.message))
+                if payload is None:
+                    payload = encoded[id(outgoing.message)] = outgoing.message.encode()
+                effects.append(Send(number, payload, outgoing.bulk))
+        self.relay.out.clear()
+        return effects

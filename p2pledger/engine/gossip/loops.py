@@ -1,0 +1,105 @@
+"""Calls between the transport, which needs Trio, and the program's event loop, on which the protocol runs.
+
+In a Trio program both share one loop. In an asyncio program the transport gets a thread, and one hand-over carries all
+frames of a read, or all messages that were published since the last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, suppress
+from contextvars import copy_context
+from typing import TypeVar
+
+import trio
+from anyio.from_thread import start_blocking_portal
+
+from p2pledger.engine.network.transport.opening import HANDSHAKE_TIMEOUT_S
+from p2pledger.engine.rpc.background import background_tasks
+
+_T = TypeVar("_T")
+
+
+class TrioLoop:
+    """The loop of a Trio program."""
+
+    @asynccontextmanager
+    async def running(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+        """Run the transport during the block, and cancel it at the end."""
+        async with background_tasks() as nursery:
+            nursery.start_soon(transport)
+            yield
+
+    def notify(self, function: Callable[[], object]) -> None:
+        """From the program: call a function of the transport soon."""
+        function()
+
+    async def call(self, function: Callable[[], _T]) -> _T:
+        """From the transport: call a function on the program's loop. It runs even if the wait is cancelled."""
+        return function()
+
+    def call_blocking(self, function: Callable[[], _T]) -> _T:
+        """The same within a handshake, which cannot await. Raises TimeoutError if the program's loop is held up."""
+        return function()
+
+
+class AsyncioLoop:
+    """The loop of an asyncio program, with the same methods."""
+
+    _token: trio.lowlevel.TrioToken
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._context = copy_context()
+
+    @asynccontextmanager
+    async def running(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+        scope = trio.CancelScope()
+
+        async def run() -> None:
+            with scope:
+                await transport()
+
+        with start_blocking_portal("trio") as portal:
+            self._token = portal.call(trio.lowlevel.current_trio_token)
+            ended = portal.start_task_soon(run)
+            try:
+                yield
+            finally:
+                self.notify(scope.cancel)
+                await asyncio.wrap_future(ended)
+
+    def notify(self, function: Callable[[], object]) -> None:
+        with suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(function)
+
+    async def call(self, function: Callable[[], _T]) -> _T:
+        future, done = self._start(function), trio.Event()
+        future.add_done_callback(lambda _: self.notify(done.set))
+        await done.wait()
+        return future.result()
+
+    def call_blocking(self, function: Callable[[], _T]) -> _T:
+        return self._start(function).result(HANDSHAKE_TIMEOUT_S)
+
+    def _start(self, function: Callable[[], _T]) -> Future[_T]:
+        future: Future[_T] = Future()
+
+        def run() -> None:
+            try:
+                future.set_result(function())
+            except Exception as error:
+                future.set_exception(error)
+
+        self._loop.call_soon_threadsafe(run, context=self._context)
+        return future
+
+
+def current_loop() -> TrioLoop | AsyncioLoop:
+    try:
+        trio.lowlevel.current_task()
+    except RuntimeError:
+        return AsyncioLoop()
+    return TrioLoop()

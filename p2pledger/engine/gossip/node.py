@@ -1,0 +1,204 @@
+"""A gossip node as a program sees it: ``listen``, and the ``Node`` that it yields."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from inspect import iscoroutinefunction
+from time import monotonic
+from typing import Final
+
+import anyio
+import anyio.lowlevel
+
+from p2pledger.engine.directory.contacts import address_text, host_and_port
+from p2pledger.engine.gossip.driver import Driver
+from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES
+from p2pledger.engine.gossip.mesh import Counters, Message, Target
+from p2pledger.engine.gossip.subscription import Inbox, Subscription
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+
+_MAX_QUEUED_BYTES: Final = 262_144
+"""``publish`` waits while this much is queued for signing."""
+_TURN_S: Final = 0.01
+"""How long a task may keep publishing before it lets the queued messages be signed and sent."""
+_REFUSALS: Final = {
+    "not_admitted": "one of the two nodes does not admit the other's key",
+    "wrong_network": "the node there belongs to another network",
+    "own_key": "the node there has this node's key",
+}
+"""The failures after which ``join`` does not try again."""
+
+
+class Node:
+    """A running gossip node, from ``listen``. Use it on the event loop that opened it."""
+
+    def __init__(self, driver: Driver, host: str, key: bytes) -> None:
+        self._driver = driver
+        self._mesh = driver.mesh
+        self._host = host
+        self._key = key
+        self._turn_ends_s = 0.0
+
+    @property
+    def address(self) -> str:
+        """The ``HOST:PORT`` on which the node listens."""
+        return address_text(self._host, self._driver.port)
+
+    @property
+    def key(self) -> bytes:
+        """The node's public key (32 bytes), which is the ``origin`` of its messages."""
+        return self._key
+
+    @property
+    def peers(self) -> frozenset[bytes]:
+        """The keys of the directly connected nodes."""
+        return frozenset(() if self._driver.has_stopped else self._mesh.links.sessions)
+
+    @property
+    def counters(self) -> Counters:
+        """A copy of the node's counts of messages and losses."""
+        dropped_frames = self._driver.transport.dropped_frames
+        return replace(self._mesh.counters, missing=self._mesh.runs.missing, dropped_frames=dropped_frames)
+
+    async def join(self, address: str, *, timeout_s: float = 10.0) -> bytes:
+        """Connect to the node at ``HOST:PORT``, and return its key. The node reconnects whenever the session ends.
+        Raises CannotConnect if the node there refuses, or nobody answers within ``timeout_s``.
+        """
+        self._driver.check_open()
+        place, links = host_and_port(address), self._mesh.links
+        is_new = place not in self._mesh.targets
+        target = self._mesh.targets.setdefault(place, Target())
+        self._driver.wake_transport()
+
+        def is_connected() -> bool:
+            return target.key in links.sessions and target.key not in links.unanswered
+
+        try:
+            with anyio.move_on_after(timeout_s):
+                await self._driver.wait_until(lambda: is_connected() or target.failure in _REFUSALS)
+        finally:
+            if is_new and not is_connected():
+                self.leave(address)
+        if not is_connected():
+            why = _REFUSALS.get(target.failure, f"no node has answered within {timeout_s:g} s")
+            raise CannotConnect(f"cannot join {address}", why=why, code=target.failure or None)
+        return target.key
+
+    def leave(self, address: str) -> None:
+        """Disconnect from an address that this node has joined, and stop reconnecting."""
+        self._mesh.leave(host_and_port(address))
+        self._driver.wake_transport()
+
+    async def wait_for_peers(self, count: int = 1) -> None:
+        """Wait until at least ``count`` nodes are directly connected."""
+        await anyio.lowlevel.checkpoint()
+        await self._driver.wait_until(lambda: len(self.peers) >= count)
+
+    async def publish(self, topic: str, data: bytes) -> None:
+        """Send a message to the topic's subscribers on all other nodes. It returns once the message is queued, and
+        waits while the peers cannot keep up. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
+        above ``MAX_MESSAGE_BYTES``.
+        """
+        _check_topic(topic)
+        if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
+            data = _checked_data(data)
+        mesh = self._mesh
+        if not mesh.queued_bytes:
+            await anyio.lowlevel.checkpoint_if_cancelled()
+        elif monotonic() > self._turn_ends_s:
+            await anyio.lowlevel.checkpoint()
+            self._turn_ends_s = monotonic() + _TURN_S
+        if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
+            await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
+        self._driver.check_open()
+        if not mesh.queued_bytes:
+            self._turn_ends_s = monotonic() + _TURN_S
+            self._driver.wake_transport()
+        mesh.publish(topic, data)
+
+    def subscribe(self, topic: str, *, max_messages: int = 65_536) -> Subscription:
+        """Queue the messages that other nodes publish on a topic from now on. The queue holds ``max_messages`` and
+        64 MiB; beyond that, the oldest are dropped and counted in ``Subscription.missed``.
+        """
+        self._driver.check_open()
+        _check_topic(topic)
+        if max_messages < 1:
+            raise InvalidInput(f"max_messages must be at least 1, not {max_messages}")
+        inbox, inboxes = Inbox(max_messages), self._driver.inboxes
+        inboxes.setdefault(topic, []).append(inbox)
+
+        def unsubscribe() -> None:
+            if others := [each for each in inboxes.pop(topic, ()) if each is not inbox]:
+                inboxes[topic] = others
+
+        return Subscription(inbox, unsubscribe)
+
+
+@asynccontextmanager
+async def listen(
+    address: str = "127.0.0.1:0",
+    *,
+    peers: Iterable[str] = (),
+    network: str = "",
+    keypair: Keypair | None = None,
+    admit: Callable[[bytes], bool] | None = None,
+    validate: Callable[[Message], bool] | None = None,
+) -> AsyncIterator[Node]:
+    """Run a gossip node during an ``async with`` block, under Trio or asyncio.
+
+    ``address`` is ``HOST:PORT``; port 0 takes a free one. The node joins ``peers`` in the background, and keeps trying
+    those that are down. Only nodes with the same ``network`` name connect. Without a ``keypair`` it makes a new one.
+
+    ``admit(key)`` decides whether a node may be a direct peer. ``validate(message)`` decides whether another node's
+    message is delivered and relayed. Both are plain functions that run on the caller's event loop. An exception in
+    one is logged, and counts as False.
+
+    At the end of the block the node sends its queued messages and waits until its peers have them, unless the block
+    was cancelled. Raises InvalidInput ``cannot_listen`` if the address is not available.
+    """
+    host, port = host_and_port(address, allow_any_port=True)
+    if isinstance(peers, str):
+        raise InvalidInput("peers must be a list of addresses, not one string")
+    places = [host_and_port(peer) for peer in peers]
+    for name, callback in ("admit", admit), ("validate", validate):
+        if callback is not None and (not callable(callback) or iscoroutinefunction(callback)):
+            raise InvalidInput(f"{name} must be a plain function that returns True or False")
+    if keypair is None:
+        keypair = Keypair.from_seed(os.urandom(32))
+    driver = Driver(network, keypair, admit, validate)
+    try:
+        async with driver.loop.running(partial(driver.transport.run, (host, port))):
+            await driver.wait_until(lambda: driver.port)
+            driver.mesh.targets.update({place: Target() for place in places if place != (host, driver.port)})
+            driver.wake_transport()
+            try:
+                yield Node(driver, host, keypair.public_key)
+            except (Exception, SystemExit):
+                await driver.finish()
+                raise
+            await driver.finish()
+    finally:
+        driver.stopped(None)
+    if driver.failure is not None:
+        raise driver.failure
+
+
+def _check_topic(topic: object) -> None:
+    if not (isinstance(topic, str) and topic.isprintable() and 0 < len(topic.encode()) <= MAX_TOPIC_BYTES):
+        raise InvalidInput(f"a topic must be printable text of 1 to {MAX_TOPIC_BYTES} bytes", code="bad_topic")
+
+
+def _checked_data(data: object) -> bytes:
+    """Return a copy of a buffer, which the caller might change before it is sent."""
+    if not isinstance(data, bytes | bytearray | memoryview):
+        raise InvalidInput(f"the data of a message must be bytes, not {type(data).__name__}", hint="Encode it first")
+    if (size_bytes := memoryview(data).nbytes) > MAX_MESSAGE_BYTES:
+        why = f"at most {MAX_MESSAGE_BYTES:,} are allowed"
+        raise InvalidInput(f"a message has {size_bytes:,} bytes", why=why, code="too_large")
+    return bytes(memoryview(data))

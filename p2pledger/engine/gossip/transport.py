@@ -1,0 +1,187 @@
+"""The sockets of a gossip node, in Trio, and the backpressure between them.
+
+Three kinds of task pass work to the protocol, on the program's loop, and apply its effects: the reader of each session,
+the heartbeat, and one task that fetches published messages. A task then waits while a session to which it has pushed
+has a long queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several hops
+away.
+
+Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a much shorter queue than
+readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
+and nobody waits for it until its queue is short again. That keeps a frozen peer from stopping the others, and breaks
+any deadlock that remains. Frames that do not fit its queue are dropped.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, Protocol
+
+import trio
+
+from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES
+from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import (
+    Dial,
+    Disconnect,
+    Effect,
+    Event,
+    Received,
+    Send,
+    SessionClosed,
+    SessionOpened,
+    TimerFired,
+)
+from p2pledger.engine.network.relay import HEARTBEAT_MS
+from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalEnd, Sessions
+from p2pledger.engine.rpc.background import background_tasks
+
+LOG: Final = logging.getLogger("p2pledger.gossip")
+_QUEUE_LIMIT_BYTES: Final = 64 * 1_048_576
+"""Pushed frames may fill three quarters of it."""
+_PUBLISHER_LIMIT_BYTES: Final = 262_144
+_READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
+_READER_PATIENCE_S: Final = 5.0
+_PUBLISHER_PATIENCE_S: Final = 10.0
+"""Longer than a reader's, so that a neighbour that waits for a stalled peer does not count as stalled itself."""
+_CONFIRM_WITHIN_S: Final = 5.0
+
+
+class Program(Protocol):
+    """The side of a node that runs on the program's loop."""
+
+    def listening(self, port: int) -> None: ...
+    def admits(self, key: bytes) -> bool: ...
+    def handle(self, events: Sequence[Event]) -> list[Effect]: ...
+    def flush(self, is_last: bool) -> list[Effect]: ...
+    def stopped(self, error: Exception | None) -> None: ...
+
+
+class Transport:
+    """The sessions of one node. The program calls ``wake``, ``finish`` and ``confirmed`` through its loop."""
+
+    def __init__(self, local: LocalEnd, program: Program, loop: TrioLoop | AsyncioLoop) -> None:
+        self._program = program
+        self._loop = loop
+        self._sessions = Sessions(
+            local,
+            NodeCertificate.fresh(),
+            admit=self._admit,
+            deliver=self._deliver,
+            log=_log,
+            queue_limit_bytes=_QUEUE_LIMIT_BYTES,
+        )
+        self._effects: deque[Effect] = deque()
+        """Filled on the program's loop, so that effects keep their order and survive a cancelled reader."""
+        self._stalled: set[int] = set()
+        self._woken = trio.Event()
+        self._confirmed = trio.Event()
+        self._is_finishing = False
+        self.dropped_frames = 0
+
+    def wake(self) -> None:
+        """The program has something to send."""
+        self._woken.set()
+
+    def finish(self) -> None:
+        """Send the remaining messages, wait for ``confirmed``, and stop."""
+        self._is_finishing = True
+        self.wake()
+
+    def confirmed(self) -> None:
+        """All peers have confirmed the last messages."""
+        self._confirmed.set()
+
+    async def run(self, address: Address) -> None:
+        """Listen until ``finish``. The program is told of the end, and of any error."""
+        failure = None
+        try:
+            port = await self._sessions.listen(*address)
+            async with background_tasks() as nursery:
+                await nursery.start(self._sessions.run)
+                await self._loop.call(partial(self._program.listening, port))
+                nursery.start_soon(self._beat)
+                await self._send_published()
+                with trio.move_on_after(_CONFIRM_WITHIN_S):
+                    await self._confirmed.wait()
+                await self._sessions.stop()
+        except Exception as error:
+            failure = error
+        await self._loop.call(partial(self._program.stopped, failure))
+
+    def _admit(self, identity: Identity) -> tuple[str, str] | None:
+        try:
+            if identity.role != CLIENT and self._loop.call_blocking(partial(self._program.admits, identity.node_key)):
+                return None
+        except TimeoutError:
+            return "handshake_timeout", "the program is busy"
+        return "not_admitted", "this key is not admitted"
+
+    async def _deliver(self, events: Sequence[Event]) -> None:
+        receivers = await self._exchange(partial(self._program.handle, events))
+        match events[0]:
+            case Received(number):
+                # Two readers that each waited for the session from which they read would deadlock.
+                await self._wait_for_room(receivers - {number}, _READER_LIMIT_BYTES, _READER_PATIENCE_S)
+            case SessionOpened(number) if session := self._sessions.get(number):
+                session.limit_unsent(_PUBLISHER_LIMIT_BYTES)
+            case SessionClosed(number):
+                self._stalled.discard(number)
+
+    async def _beat(self) -> None:
+        while True:
+            await trio.sleep(HEARTBEAT_MS / 1_000)
+            await self._exchange(partial(self._program.handle, [TimerFired()]))
+
+    async def _send_published(self) -> None:
+        is_last = False
+        while not is_last:
+            await self._woken.wait()
+            self._woken, is_last = trio.Event(), self._is_finishing
+            receivers = await self._exchange(partial(self._program.flush, is_last))
+            await self._wait_for_room(receivers, 1 if is_last else _PUBLISHER_LIMIT_BYTES, _PUBLISHER_PATIENCE_S)
+
+    async def _exchange(self, step: Callable[[], list[Effect]]) -> set[int]:
+        """Run a step of the protocol and apply its effects. Return the sessions to which it has sent."""
+
+        def run() -> set[int]:
+            effects = step()
+            self._effects.extend(effects)
+            return {effect.session for effect in effects if isinstance(effect, Send)}
+
+        receivers = await self._loop.call(run)
+        while self._effects:
+            match self._effects.popleft():
+                case Send(number, payload, bulk):
+                    if not self._sessions.send(number, payload, bulk=bulk) and bulk:
+                        self.dropped_frames += 1
+                case Dial(host, port):
+                    self._sessions.dial(host, port)
+                case Disconnect(number, code, sentence):
+                    self._sessions.end(number, code, sentence)
+        return receivers
+
+    async def _wait_for_room(self, numbers: set[int], limit_bytes: int, patience_s: float) -> None:
+        for number in numbers:
+            session = self._sessions.get(number)
+            if session is None:
+                continue
+            if session.queued_bytes < _PUBLISHER_LIMIT_BYTES:
+                self._stalled.discard(number)
+            while session.queued_bytes >= limit_bytes and session.ending is None and number not in self._stalled:
+                sent_bytes = session.counters.bytes_out
+                with trio.move_on_after(patience_s) as waiting:
+                    await session.wait_queued_below(session.queued_bytes)
+                if waiting.cancelled_caught and session.counters.bytes_out == sent_bytes:
+                    self._stalled.add(number)
+                    key = session.identity.node_key.hex()
+                    LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, patience_s)
+
+
+def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+    """Peers come and go in a mesh, so only a loss or an error of the transport deserves a warning."""
+    is_serious = event == "frames_dropped" or level == "error"
+    LOG.log(logging.WARNING if is_serious else logging.INFO, "%s %s", event, dict(fields))

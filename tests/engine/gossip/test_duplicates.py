@@ -1,0 +1,44 @@
+"""Sequence numbers are recognised again, whatever their order and whichever limit is reached."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from p2pledger.engine.gossip.duplicates import MAX_AGE_MS, MAX_GAPS, MAX_RUNS, Run, Runs
+from p2pledger.engine.gossip.envelope import Envelope
+
+
+@given(st.lists(st.integers(0, 30), max_size=100))
+def test_a_run_agrees_with_a_set(numbers):
+    run, seen = Run(), set()
+    for number in numbers:
+        assert run.add(number) == (number not in seen)
+        seen.add(number)
+        assert run.missing == max(seen) + 1 - min(seen) - len(seen)
+
+
+def test_too_many_gaps_close_the_oldest():
+    run, evens = Run(), range(0, 2 * (MAX_GAPS + 2), 2)
+    assert all(map(run.add, evens))
+    assert not any(map(run.add, evens))
+    assert (run.add(1), run.add(3)) == (False, True)
+    assert run.missing == MAX_GAPS
+
+
+def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
+    def envelope(number, time_ms):
+        return Envelope(number.to_bytes(32), bytes(8), 0, time_ms, (), ())
+
+    runs = Runs()
+    for number in range(MAX_RUNS):
+        run = runs.find(envelope(number, 1_000), 1_000)
+        assert run.add(0)
+        assert run.add(2)
+        runs.keep(envelope(number, 1_000), run)
+    last_ms = 1_000 + MAX_AGE_MS
+    assert runs.find(envelope(MAX_RUNS, last_ms), last_ms) is None
+    assert not runs.find(envelope(0, 1_000), last_ms).add(0)
+    assert not runs.is_expired(envelope(0, 1_000), last_ms)
+
+    assert runs.find(envelope(MAX_RUNS, last_ms), last_ms + 1).add(0)
+    assert runs.is_expired(envelope(0, 1_000), 1_000), "the clock was set back"
+    assert runs.missing == MAX_RUNS

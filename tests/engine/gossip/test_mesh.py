@@ -1,0 +1,217 @@
+"""The protocol without sockets: a node among neighbours whose frames the test writes and reads."""
+
+from dataclasses import replace
+from hashlib import sha256
+
+import msgpack
+import pytest
+
+from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
+from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
+from p2pledger.engine.gossip.mesh import Mesh, Target
+from p2pledger.engine.network.effects import (
+    OBSERVER,
+    Dial,
+    DialFailed,
+    Disconnect,
+    Identity,
+    Received,
+    Send,
+    SessionClosed,
+    SessionOpened,
+)
+from p2pledger.engine.network.relay import Relay
+from p2pledger.primitives.chain.messages import HavePayloads, Payload, WantPayload, decode_message, payload_id
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.keys import Keypair, verify
+
+NETWORK = sha256(b"p2pl.gn1").digest()
+OWN, ORIGIN, *NEIGHBOURS = (Keypair.from_seed(bytes([number]) * 32) for number in range(5))
+WALL_MS = 1_800_000_000_000
+
+
+def signed(*data, first=0, run_id=b"run-0001", time_ms=WALL_MS, recipients=(), network=NETWORK):
+    entries = tuple(("t", each) for each in data)
+    envelope = Envelope(ORIGIN.public_key, run_id, first, time_ms, recipients, entries)
+    return replace(envelope, signature=ORIGIN.sign(envelope.signed_bytes(network)))
+
+
+class Node:
+    """A mesh with three neighbours, on the sessions 0, 1 and 2."""
+
+    def __init__(self, validate=None):
+        self.warnings = []
+        self.mesh = Mesh(NETWORK, OWN, bytes(8), validate=validate, warn=lambda _, text: self.warnings.append(text))
+        for number, keypair in enumerate(NEIGHBOURS):
+            self.mesh.handle([SessionOpened(number, Identity(keypair.public_key, OBSERVER, ""))], 0, WALL_MS)
+        self.mesh.take_effects(0)
+
+    def receive(self, *envelopes, session=0, after_ms=0, topic=0):
+        frames = [Payload(topic, each if isinstance(each, bytes) else each.encode()) for each in envelopes]
+        return self.receive_frames(frames, session, after_ms)
+
+    def receive_frames(self, frames, session=0, after_ms=0):
+        events = [Received(session, frame.encode()) for frame in frames]
+        return [message.data for message in self.mesh.handle(events, after_ms, WALL_MS + after_ms)]
+
+    def sent(self):
+        effects = self.mesh.take_effects(0)
+        return [(each.session, decode_message(each.payload)) for each in effects if isinstance(each, Send)]
+
+
+def test_the_envelope_is_as_the_protocol_page_says():
+    node = Node()
+    node.mesh.publish("a", b"one")
+    node.mesh.publish("b", b"")
+    node.mesh.seal(0, WALL_MS)
+    sent = node.sent()
+    assert [session for session, _ in sent] == [0, 1, 2]
+    *header, entries, signature = msgpack.unpackb(sent[0][1].data)
+    assert header == [1, OWN.public_key, bytes(8), 0, WALL_MS, [each.public_key[:8] for each in NEIGHBOURS]]
+    assert entries == [["a", b"one"], ["b", b""]]
+    contents = sha256(b"".join(sha256(msgpack.packb(entry)).digest() for entry in entries)).digest()
+    assert verify(OWN.public_key, signature, b"p2pl.gs1" + msgpack.packb([NETWORK, *header, contents]))
+
+
+def test_a_burst_is_split_into_envelopes_that_a_receiver_accepts():
+    node = Node()
+    for _ in range(MAX_ENTRIES + 1):
+        node.mesh.publish("t", b"")
+    node.mesh.seal(0, WALL_MS)
+    envelopes = [Envelope.decode(frame.data) for session, frame in node.sent() if session == 0]
+    assert [(each.first, len(each.entries)) for each in envelopes] == [(0, MAX_ENTRIES), (MAX_ENTRIES, 1)]
+
+
+def test_a_replay_is_not_delivered_again_but_a_repeated_payload_is():
+    node = Node()
+    assert node.receive(signed(b"x"), signed(b"x", first=1), signed(b"x", run_id=b"run-0002")) == [b"x"] * 3
+    node.sent()
+    assert node.receive(signed(b"x"), session=1) == []
+    assert node.receive(signed(b"x"), topic=1) == [], "another payload id for the relay"
+    assert node.receive(signed(b"x"), after_ms=MAX_AGE_MS) == [], "the relay has forgotten the id"
+    assert node.receive(signed(b"x"), after_ms=10 * MAX_AGE_MS) == []
+    assert (node.mesh.counters.duplicates, node.mesh.counters.expired, node.sent()) == (2, 1, [])
+
+
+@pytest.mark.parametrize("sign", [-1, 1])
+def test_an_envelope_expires_beyond_two_minutes(sign):
+    node = Node()
+    assert node.receive(signed(b"late", time_ms=WALL_MS + sign * (MAX_AGE_MS + 1))) == []
+    assert node.receive(signed(b"in time", time_ms=WALL_MS + sign * MAX_AGE_MS)) == [b"in time"]
+    assert ["120 s off" in warning for warning in node.warnings] == [True]
+
+
+def test_a_gap_is_counted_until_it_is_filled():
+    node = Node()
+    node.receive(signed(b"a", first=5), signed(b"d", first=8))
+    assert node.mesh.runs.missing == 2
+    assert node.receive(signed(b"b", b"c", first=6)) == [b"b", b"c"]
+    assert node.mesh.runs.missing == 0
+
+
+def test_a_rejected_message_is_removed_and_the_rest_relayed():
+    node, next_node = Node(lambda message: message.data != b"bad"), Node()
+    envelope = signed(b"one", b"bad", b"two")
+    assert node.receive(envelope) == [b"one", b"two"]
+    [frame] = [frame for session, frame in node.sent() if session == 1]
+    assert b"bad" not in frame.data
+    node.receive_frames([WantPayload(payload_id(0, envelope.encode()), 0)], session=1)
+    assert node.sent() == []
+
+    assert next_node.receive_frames([frame]) == [b"one", b"two"]
+    assert next_node.receive(envelope, session=1) == [b"bad"], "removal does not suppress it on another path"
+
+
+@pytest.mark.parametrize("is_valid", [True, False])
+def test_no_piece_of_a_large_message_leaves_before_it_is_validated(is_valid):
+    relay, data = Relay(b"", relays=False), bytes(200_000)
+    relay.opened(b"node", is_dialled=True)
+    identifier = relay.publish(0, signed(data).encode(), 0)
+    frames = [outgoing.message for outgoing in relay.out]
+    node = Node(lambda message: is_valid)
+    node.receive_frames(frames[:-1])
+    node.receive_frames([WantPayload(identifier, 0)], session=1)
+    assert node.sent() == []
+    assert node.receive_frames(frames[-1:]) == [data] * is_valid
+    assert node.sent() == [(session, frame) for session in (1, 2) for frame in frames] * is_valid
+
+
+def test_many_rejections_do_not_cut_off_the_neighbour():
+    node = Node(lambda message: message.data != b"bad")
+    node.receive(*(signed(b"bad", first=number) for number in range(50)))
+    node.receive_frames([HavePayloads((bytes(32),))])
+    assert node.sent() == [(0, WantPayload(bytes(32), 0))]
+
+
+def test_recipients_of_the_origin_get_an_announcement_instead_of_a_copy():
+    node, envelope = Node(), signed(b"x", recipients=(NEIGHBOURS[1].public_key[:8],))
+    node.receive(envelope)
+    assert node.sent() == [(2, Payload(0, envelope.encode()))]
+    node.mesh.heartbeat(500)
+    [(session, announcement)] = node.sent()
+    node.receive_frames([WantPayload(announcement.ids[0], 0)], session)
+    assert node.sent() == [(1, Payload(0, envelope.encode()))]
+
+
+@pytest.mark.parametrize(
+    "forged",
+    [
+        replace(signed(b"x"), entries=(("t", b"y"),)),
+        replace(signed(b"x"), entries=(("u", b"x"),)),
+        replace(signed(b"x", b"y"), entries=(("t", b"x"),)),
+        replace(signed(b"x"), origin=NEIGHBOURS[0].public_key),
+        replace(signed(b"x"), run_id=b"run-0002"),
+        replace(signed(b"x"), first=1),
+        replace(signed(b"x"), time_ms=WALL_MS + 1),
+        replace(signed(b"x"), recipients=(bytes(8),)),
+        signed(b"x", network=bytes(32)),
+        b"not an envelope",
+    ],
+)
+def test_a_forgery_ends_the_session_and_takes_no_number(forged):
+    node = Node()
+    assert node.receive(forged) == []
+    assert [(type(effect), effect.session) for effect in node.mesh.take_effects(0)] == [(Disconnect, 0)]
+    assert node.mesh.counters.peer_faults == len(node.warnings) == 1
+    assert node.receive(signed(b"x"), session=1) == [b"x"]
+
+
+@pytest.mark.parametrize(
+    "entries",
+    [
+        (("", b"x"),),
+        (("é" * 128, b"x"),),
+        (("t", "x"),),
+        ((b"t", b"x"),),
+        (("t",),),
+        (bytes(31),),
+        (7,),
+        (("t", b""),) * (MAX_ENTRIES + 1),
+        (("t", bytes(MAX_MESSAGE_BYTES)), ("t", b"x")),
+    ],
+)
+def test_entries_beyond_the_limits_are_refused(entries):
+    with pytest.raises(PeerFault):
+        Envelope.decode(encode((1, bytes(32), bytes(8), 0, 0, (), entries, bytes(64))))
+
+
+def test_an_address_is_called_again_with_growing_pauses_and_one_warning():
+    node, address, calls_ms = Node(), ("127.0.0.1", 7400), []
+    node.mesh.targets[address] = Target()
+    for now_ms in range(0, 10_000, 100):
+        if node.mesh.take_effects(now_ms) == [Dial(*address)]:
+            calls_ms.append(now_ms)
+            node.mesh.handle([DialFailed(*address, "cannot_connect")], now_ms, WALL_MS)
+    assert calls_ms == [0, 100, 300, 700, 1_500, 3_100, 6_100, 9_100]
+    assert node.warnings == ["cannot connect to 127.0.0.1:7400 (cannot_connect); still trying"]
+
+
+def test_a_peer_that_has_called_first_is_called_only_after_its_session_ends():
+    node, address = Node(), ("127.0.0.1", 7400)
+    node.mesh.targets[address] = Target()
+    assert node.mesh.take_effects(0) == [Dial(*address)]
+    node.mesh.handle([DialFailed(*address, "duplicate_session", NEIGHBOURS[0].public_key)], 0, WALL_MS)
+    assert node.mesh.take_effects(60_000) == []
+    node.mesh.handle([SessionClosed(0)], 60_000, WALL_MS)
+    assert node.mesh.take_effects(60_000) == [Dial(*address)]

@@ -1,0 +1,412 @@
+"""``p2pledger.gossip`` through its public names, over real sockets, under Trio and asyncio."""
+
+import inspect
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from itertools import pairwise
+from pathlib import Path
+
+import anyio
+import pytest
+
+from p2pledger import Keypair, SignerFailed, gossip
+from p2pledger.primitives.errors import InvalidInput
+
+KEYPAIR = Keypair.from_seed(bytes(32))
+MIB = 1_048_576
+
+
+def on_both_loops(test):
+    """Turn an async test into one for each event loop."""
+
+    async def limited(arguments):
+        with anyio.fail_after(90):
+            await test(**arguments)
+
+    def run(backend, **arguments):
+        anyio.run(limited, arguments, backend=backend)
+
+    backend = inspect.Parameter("backend", inspect.Parameter.POSITIONAL_OR_KEYWORD)
+    run.__signature__ = inspect.Signature([backend, *inspect.signature(test).parameters.values()])
+    return pytest.mark.parametrize("backend", ["trio", "asyncio"])(run)
+
+
+@asynccontextmanager
+async def chain(count, **options):
+    """Nodes of which each has joined the one before."""
+    async with AsyncExitStack() as stack:
+        nodes = [await stack.enter_async_context(gossip.listen(**options)) for _ in range(count)]
+        for one, other in pairwise(nodes):
+            assert await other.join(one.address) == one.key
+        yield nodes
+
+
+async def take(subscription, count):
+    return [await subscription.receive() for _ in range(count)]
+
+
+async def until(condition):
+    while not condition():  # noqa: ASYNC110 (counters have no event)
+        await anyio.sleep(0.005)
+
+
+@contextmanager
+def silent_address():
+    """An address of this test at which nobody listens."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{bound.getsockname()[1]}"
+
+
+@on_both_loops
+async def test_messages_cross_nodes_that_do_not_subscribe():
+    async with chain(4) as (first, second, _, last):
+        assert first.address.startswith("127.0.0.1:")
+        assert first.peers == {second.key}
+        news, more, other, own = *map(last.subscribe, ["news", "news", "other"]), first.subscribe("news")
+        for topic, data in ("news", b"same"), ("other", b""), ("news", b"same"):
+            await first.publish(topic, data)
+        for subscription in news, more:
+            seen = [(each.topic, each.data, each.origin, each.sequence) for each in await take(subscription, 2)]
+            assert seen == [("news", b"same", first.key, 0), ("news", b"same", first.key, 2)]
+        assert (await other.receive()).data == b""
+        await last.publish("news", b"back")
+        assert (await own.receive()).data == b"back"
+        assert second.counters == gossip.Counters(received=4)
+
+
+@on_both_loops
+async def test_every_node_of_a_mesh_with_cycles_gets_each_message_once():
+    async with chain(5) as nodes:
+        for one, other in (0, 4), (1, 3):
+            await nodes[one].join(nodes[other].address)
+        subscriptions = [node.subscribe("t") for node in nodes]
+        for number in range(500):
+            await nodes[number % 5].publish("t", b"%d" % number)
+        for at, subscription in enumerate(subscriptions):
+            numbers = sorted(int(message.data) for message in await take(subscription, 400))
+            assert numbers == [number for number in range(500) if number % 5 != at]
+    assert [[message async for message in each] for each in subscriptions] == [[]] * 5
+
+
+@on_both_loops
+async def test_the_largest_message_crosses_two_hops():
+    async with chain(3) as (first, _, last):
+        subscription, data = last.subscribe("t" * 255), os.urandom(gossip.MAX_MESSAGE_BYTES)
+        await first.publish("t" * 255, data)
+        assert (await subscription.receive()).data == data
+        with pytest.raises(InvalidInput) as refusal:
+            await first.publish("t", data + b"x")
+        assert refusal.value.code == "too_large"
+
+
+@on_both_loops
+async def test_a_peer_reconnects_to_a_restarted_origin_whose_messages_are_new():
+    async with gossip.listen() as receiver:
+        subscription, address = receiver.subscribe("t"), "127.0.0.1:0"
+        for start in range(2):
+            async with gossip.listen(address, keypair=KEYPAIR) as origin:
+                address = origin.address
+                if start == 0:
+                    await receiver.join(address)
+                await origin.wait_for_peers()
+                await origin.publish("t", b"same")
+        one, other = await take(subscription, 2)
+        assert (one.origin, one.sequence, one.data) == (other.origin, other.sequence, other.data)
+        assert one.run_id != other.run_id
+
+
+@on_both_loops
+async def test_peers_may_start_later_and_call_each_other():
+    with silent_address() as one, silent_address() as other:
+        addresses = [one, other]
+    async with gossip.listen(one, peers=addresses) as first, gossip.listen(other, peers=addresses) as second:
+        assert (await first.join(other), await second.join(one)) == (second.key, first.key)
+
+
+@on_both_loops
+async def test_messages_published_without_a_peer_are_reported_at_both_ends(caplog):
+    async with chain(2) as (receiver, origin):
+        subscription = receiver.subscribe("t")
+        await origin.publish("t", b"before")
+        await subscription.receive()
+        origin.leave(receiver.address)
+        await origin.publish("t", b"lost")
+        await until(lambda: origin.counters.unsent == 1 and not receiver.peers)
+        await origin.join(receiver.address)
+        await origin.publish("t", b"after")
+        assert (await subscription.receive()).data == b"after"
+        assert receiver.counters.missing == 1
+    assert "no peer is connected" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("there", "here", "code"),
+    [
+        ({"admit": lambda key: key != KEYPAIR.public_key}, {}, "not_admitted"),
+        ({}, {"admit": lambda key: False}, "not_admitted"),
+        ({"network": "other"}, {}, "wrong_network"),
+        ({"keypair": KEYPAIR}, {}, "own_key"),
+    ],
+)
+@on_both_loops
+async def test_a_refused_join_says_why(there, here, code):
+    async with gossip.listen(**there) as other, gossip.listen(keypair=KEYPAIR, **here) as node:
+        with pytest.raises(gossip.CannotConnect) as refusal:
+            await node.join(other.address)
+        assert (refusal.value.code, node.peers, other.peers) == (code, set(), set())
+
+
+@on_both_loops
+async def test_a_join_that_nobody_answers_times_out():
+    async with gossip.listen() as node:
+        with silent_address() as address, pytest.raises(gossip.CannotConnect, match=r"within 0\.05 s"):
+            await node.join(address, timeout_s=0.05)
+
+
+@on_both_loops
+async def test_callbacks_run_on_the_callers_thread_and_their_failures_are_reported(caplog):
+    threads = set()
+
+    def admit(key):
+        threads.add(threading.current_thread())
+        return {KEYPAIR.public_key: None}.get(key, True)
+
+    def validate(message):
+        threads.add(threading.current_thread())
+        return int(message.data) > 0
+
+    async with gossip.listen(admit=admit, validate=validate) as middle:
+        async with gossip.listen(keypair=KEYPAIR) as stranger:
+            with pytest.raises(gossip.CannotConnect):
+                await stranger.join(middle.address)
+        async with gossip.listen() as first, gossip.listen() as last:
+            await first.join(middle.address)
+            await last.join(middle.address)
+            subscriptions = middle.subscribe("t"), last.subscribe("t")
+            for data in b"1", b"-1", b"no number", b"2":
+                await first.publish("t", data)
+            for subscription in subscriptions:
+                assert [message.data for message in await take(subscription, 2)] == [b"1", b"2"]
+        assert middle.counters == gossip.Counters(received=2, rejected=2, callback_errors=2)
+    assert threads == {threading.current_thread()}
+    assert [record.exc_info[0] for record in caplog.records if record.exc_info] == [TypeError, ValueError]
+
+
+@on_both_loops
+async def test_a_slow_subscriber_learns_how_many_it_missed(caplog):
+    async with chain(2) as (origin, receiver):
+        slow, fast = receiver.subscribe("t", max_messages=10), receiver.subscribe("t")
+        for number in range(100):
+            await origin.publish("t", b"%d" % number)
+        await take(fast, 100)
+        assert (slow.missed, fast.missed, receiver.counters.missed) == (90, 0, 90)
+        assert [int(message.data) for message in await take(slow, 10)] == list(range(90, 100))
+    assert caplog.text.count("has missed") == 1
+
+
+@on_both_loops
+async def test_a_closed_subscription_ends_after_its_queued_messages():
+    async with chain(2) as (origin, receiver):
+        witness = receiver.subscribe("t")
+        with receiver.subscribe("t") as subscription:
+            await origin.publish("t", buffer := bytearray(b"in"))
+            buffer.clear()
+            await witness.receive()
+        await origin.publish("t", b"out")
+        await witness.receive()
+        assert [message.data async for message in subscription] == [b"in"]
+        with pytest.raises(InvalidInput, match="closed"):
+            await subscription.receive()
+
+
+@on_both_loops
+async def test_leaving_the_block_sends_everything_and_frees_the_port_and_the_thread():
+    threads = threading.active_count()
+
+    async def publish_and_fail(address):
+        async with gossip.listen() as origin:
+            await origin.join(address)
+            for _ in range(3_000):
+                await origin.publish("t", bytes(1_000))
+            raise KeyError
+
+    async with gossip.listen() as receiver:
+        with pytest.raises(KeyError):
+            await publish_and_fail(receiver.address)
+        assert receiver.counters.received == 3_000
+    with pytest.raises(InvalidInput, match="closed"):
+        await receiver.publish("t", b"")
+    with anyio.CancelScope() as scope:
+        async with gossip.listen(receiver.address):
+            scope.cancel()
+            await anyio.sleep_forever()
+    async with gossip.listen(receiver.address):
+        pass
+    assert threading.active_count() <= threads
+
+
+@on_both_loops
+async def test_a_failed_signer_stops_the_node_loudly():
+    class Failing(Keypair):
+        def sign(self, message):
+            if message.startswith(b"p2pl.he1"):
+                return KEYPAIR.sign(message)
+            raise SignerFailed("the signer is gone")
+
+    async def publish(address):
+        async with gossip.listen(keypair=Failing(KEYPAIR.public_key, b"")) as node:
+            await node.join(address)
+            subscription = node.subscribe("t")
+            await node.publish("t", b"")
+            with pytest.raises(SignerFailed):
+                await subscription.receive()
+
+    async with gossip.listen() as other:
+        with pytest.raises(SignerFailed):
+            await publish(other.address)
+
+
+@on_both_loops
+async def test_bad_arguments_are_refused():
+    async def validate(message):
+        return False
+
+    async with gossip.listen() as node:
+        for options, reason in (
+            ({"address": node.address}, "cannot listen"),
+            ({"address": "7400"}, "not HOST:PORT"),
+            ({"peers": ["127.0.0.1:0"]}, "not HOST:PORT"),
+            ({"peers": node.address}, "list of addresses"),
+            ({"validate": validate}, "plain function"),
+            ({"admit": {node.key}}, "plain function"),
+        ):
+            with pytest.raises(InvalidInput, match=reason):
+                async with gossip.listen(**options):
+                    pass
+        for topic, data in ("", b""), ("é" * 128, b""), ("\ud800", b""), (b"t", b""), ("t", "text"), ("t", 5):
+            with pytest.raises(InvalidInput):
+                await node.publish(topic, data)
+        with pytest.raises(InvalidInput):
+            node.subscribe("t", max_messages=0)
+        assert node.counters.published == 0
+
+
+@pytest.mark.slow
+@on_both_loops
+async def test_all_nodes_of_a_ring_publish_at_full_speed_without_loss(caplog):
+    async def publish(node):
+        for size in [10] * 3_000 + [20_000] * 100 + [4 * MIB]:
+            await node.publish("t", bytes(size))
+
+    async with chain(4) as nodes, anyio.create_task_group() as tasks:
+        await nodes[0].join(nodes[-1].address)
+        for node in nodes:
+            tasks.start_soon(publish, node)
+        await until(lambda: all(node.counters.received == 3 * 3_101 for node in nodes))
+    assert caplog.text == ""
+
+
+@on_both_loops
+async def test_a_hub_pushes_to_more_peers_than_a_ledger_node_links():
+    async with gossip.listen() as hub, AsyncExitStack() as stack:
+        leaves = [await stack.enter_async_context(gossip.listen(peers=[hub.address])) for _ in range(16)]
+        await hub.wait_for_peers(16)
+        await leaves[-1].join(hub.address)
+        subscriptions = [leaf.subscribe("t") for leaf in leaves[:-1]]
+        await leaves[-1].publish("t", b"x")
+        assert [(await each.receive()).data for each in subscriptions] == [b"x"] * 15
+
+
+RECEIVER = """
+import asyncio, sys
+from p2pledger import gossip
+
+async def main():
+    async with gossip.listen() as node:
+        messages = node.subscribe("t")
+        await node.join(sys.argv[1])
+        print("joined", flush=True)
+        async for message in messages:
+            if message.data == b"end":
+                break
+        loaded = [name for name in sys.modules if name.startswith(("p2pledger.market", "p2pledger.client"))]
+        print(message.sequence, node.counters.missing, loaded)
+
+asyncio.run(main())
+"""
+
+
+@asynccontextmanager
+async def frozen_receiver(address):
+    """A node in a process of its own, which has joined and was then stopped by a signal."""
+    async with await anyio.open_process([sys.executable, "-c", RECEIVER, address], stderr=None) as process:
+        try:
+            assert (await process.stdout.receive()).startswith(b"joined")
+            process.send_signal(signal.SIGSTOP)
+            yield process
+        finally:
+            if process.returncode is None:
+                process.kill()
+
+
+async def report_of(process):
+    output = b"".join([data async for data in process.stdout])
+    await process.wait()
+    return output.decode().split()
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+@on_both_loops
+async def test_a_publisher_waits_for_a_node_two_hops_away():
+    async def publish():
+        for _ in range(400):
+            await origin.publish("t", bytes(100_000))
+        await origin.publish("t", b"end")
+
+    async with chain(2) as (origin, middle), frozen_receiver(middle.address) as process:
+        async with anyio.create_task_group() as tasks:
+            tasks.start_soon(publish)
+            published = None
+            while published != (published := origin.counters.published):  # noqa: ASYNC110
+                await anyio.sleep(0.3)
+            assert published < 400
+            process.send_signal(signal.SIGCONT)
+        assert await report_of(process) == ["400", "0", "[]"]
+        assert origin.counters.dropped_frames == middle.counters.dropped_frames == 0
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_a_frozen_peer_is_left_behind_and_its_loss_reported(caplog):
+    async with chain(2) as (origin, middle), frozen_receiver(middle.address) as process:
+        for _ in range(700):
+            await origin.publish("t", bytes(100_000))
+        await until(lambda: middle.counters.received == 700)
+        assert middle.counters.dropped_frames > origin.counters.dropped_frames == 0
+        assert "has read nothing" in caplog.text
+        assert "frames_dropped" in caplog.text
+        process.send_signal(signal.SIGCONT)
+        with anyio.fail_after(60):
+            while process.returncode is None:  # The first ones may still find the queue full.
+                await origin.publish("t", b"end")
+                await anyio.sleep(0.1)
+        _, missing, _ = await report_of(process)
+        assert 100 < int(missing) < 300, "the queue holds about 500"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+def test_the_chat_example_carries_a_line_between_two_processes():
+    with silent_address() as address:
+        command = [sys.executable, str(Path(__file__).parent.parent / "examples/chat.py")]
+    with subprocess.Popen([*command, address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as listener:
+        subprocess.run([*command, "127.0.0.1:0", address], input="hello\n", text=True, check=True, timeout=60)
+        output, _ = listener.communicate(timeout=60)
+    assert (output.split(": ")[1], listener.returncode) == ("'hello'\n", 0)
