@@ -1,21 +1,22 @@
-"""The loads of ``p2pledger bench gossip`` on somebody else's software: gossipsub of py-libp2p.
+"""The loads of ``p2pledger bench gossip`` on ``p2pledger.gossip`` and on gossipsub of py-libp2p, in one run.
 
     pip install libp2p                                  # into the environment that has p2pledger; never a dependency
-    python benchmarks/peer_libp2p.py                    # at its defaults, then tuned
-    python benchmarks/peer_libp2p.py --loads 1000@closed 100000@fixed:4 --seconds 20 --only tuned
+    python benchmarks/peer_libp2p.py
+    python benchmarks/peer_libp2p.py --loads 1000@closed:64 100000@fixed:4 --seconds 20 --only tuned trio
 
-As there: N nodes in one process on loopback, everybody connected with everybody, authenticated and encrypted sessions;
-nodes take turns to publish random bytes; a payload counts as delivered when all other nodes have it, and its latency is
-that of the last one, from the moment at which it was due. What did not arrive within the limit counts as longer than
-the limit. ``closed`` publishes the next payload when all have the last one, or the limit is over: that is the kindest
-load there is, and shows the rate that the software reaches without ever having to hold anything back.
+N nodes run in one process on loopback, each connected to all others by authenticated and encrypted sessions. They take
+turns to publish random bytes through their public interface. A payload counts as delivered when all other nodes have
+it. Its latency is that of the last node, from the moment at which it was due, and a payload that does not arrive within
+the limit counts as longer than the limit. ``closed:N`` keeps N payloads under way, and ``closed`` one.
 
-*Defaults*: every argument is left out that can be; the degrees, which have no defaults, are those of the specification
-(6, 4 to 12). *Tuned*: what was found in its source to cost time or messages is turned off or made large, constants of
-its modules included; sessions stay authenticated, but messages are not signed, as they are not in our measurement.
-All settings are printed. The last line is JSON: ``rows`` of size_bytes, nodes, settings, arrivals, offered_per_s,
-delivered_per_s, delivered_share, p50_ms, p99_ms (text where it lies beyond the limit), cpu_s; or ``failed`` and why,
-where it broke down.
+    defaults    py-libp2p without optional arguments; the degrees are those of the specification (6, 4 to 12)
+    tuned       py-libp2p with everything turned off or enlarged that costs time or messages, signatures included
+    trio        p2pledger.gossip at its defaults, with signatures
+    asyncio     the same under asyncio, where each node has a transport thread
+
+All settings are printed. The last line is JSON. ``rows`` have size_bytes, nodes, settings, arrivals, offered_per_s,
+delivered_per_s, delivered_share, p50_ms, p99_ms (text beyond the limit) and cpu_s, or ``failed`` and the reason.
+``ratios`` divide our delivered_per_s by py-libp2p's better one: for each load, and for each side's best load of a size.
 """
 
 from __future__ import annotations
@@ -32,10 +33,12 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from hashlib import sha256
 from importlib.metadata import version
+from itertools import combinations
 from typing import Any, Final
 
-import trio
+import anyio
 
+from p2pledger import gossip
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.load.arrivals import Arrivals
 
@@ -53,7 +56,8 @@ except ImportError as missing:
     sys.exit(f"peer_libp2p: {missing}. Install the software that is compared with: pip install libp2p")
 
 TOPIC: Final = "payloads"
-DEFAULT_LOADS: Final = ("1000@closed", "1000@fixed:10", "1000@fixed:50", "100000@closed", "100000@fixed:4")
+DEFAULT_LOADS: Final = ("1000@closed", "1000@closed:16", "1000@closed:1024", "1000@fixed:10", "100000@closed")
+OURS: Final = ("trio", "asyncio")
 _NUMBER_BYTES: Final = 8
 _MESH_S: Final = 3.0
 """After all know of each other's subscription: a heartbeat or more, in which the mesh is made."""
@@ -110,7 +114,7 @@ async def _nodes(count: int, settings: dict[str, dict[str, Any]]) -> AsyncIterat
             await node.wait_until_ready()
             hosts.append(host)
             nodes.append(node)
-        with trio.fail_after(_CONNECT_WITHIN_S):
+        with anyio.fail_after(_CONNECT_WITHIN_S):
             for at, host in enumerate(hosts):
                 for other in hosts[at + 1 :]:
                     await host.connect(info_from_p2p_addr(other.get_addrs()[0]))
@@ -124,7 +128,7 @@ async def _nodes(count: int, settings: dict[str, dict[str, Any]]) -> AsyncIterat
                 for other in hosts:
                     if other is not host:
                         await node.wait_for_subscription(other.get_id(), TOPIC, timeout=_CONNECT_WITHIN_S)
-        await trio.sleep(_MESH_S)
+        await anyio.sleep(_MESH_S)
         yield nodes
 
 
@@ -138,7 +142,7 @@ class _Board:
         self.done_s: list[float] = []
         self.delivered = 0
         self.wrong = 0
-        self.changed = trio.Event()
+        self.changed = anyio.Event()
 
     def publish(self, data: bytes) -> None:
         self.hashes.append(sha256(data).digest())
@@ -152,18 +156,13 @@ class _Board:
             return
         self.counts[number] += 1
         if self.counts[number] == self.others:
-            self.done_s[number] = trio.current_time()
+            self.done_s[number] = anyio.current_time()
             self.delivered += 1
             self.changed.set()
 
     async def wait_delivered(self, count: int) -> None:
         while self.delivered < count:
-            self.changed = trio.Event()
-            await self.changed.wait()
-
-    async def wait_done(self, number: int) -> None:
-        while not self.done_s[number]:
-            self.changed = trio.Event()
+            self.changed = anyio.Event()
             await self.changed.wait()
 
 
@@ -174,6 +173,20 @@ async def _listen(node: Pubsub, board: _Board) -> None:
         message = await subscription.get()
         if message.from_id != own:
             board.arrived(message.data)
+
+
+async def _listen_ours(node: gossip.Node, board: _Board) -> None:
+    async for message in node.subscribe(TOPIC):
+        board.arrived(message.data)
+
+
+@asynccontextmanager
+async def _our_nodes(count: int) -> AsyncIterator[list[gossip.Node]]:
+    async with AsyncExitStack() as stack:
+        nodes = [await stack.enter_async_context(gossip.listen()) for _ in range(count)]
+        for node, other in combinations(nodes, 2):
+            await node.join(other.address)
+        yield nodes
 
 
 def _payload(number: int, size_bytes: int, noise: bytes) -> bytes:
@@ -188,7 +201,8 @@ def _first(error: BaseException) -> BaseException:
 
 async def _run(name: str, load: str, options: argparse.Namespace) -> dict[str, Any]:
     size, _, arrivals = load.partition("@")
-    size_bytes, settings = int(size), SETTINGS[name]
+    kind, _, window = arrivals.partition(":")
+    size_bytes, is_ours = int(size), name in OURS
     noise = random.Random(1).randbytes(size_bytes + 4_096)
     board = _Board(options.nodes - 1)
     due_s: list[float] = []
@@ -196,10 +210,12 @@ async def _run(name: str, load: str, options: argparse.Namespace) -> dict[str, A
 
     async def measure() -> None:
         nonlocal started_s, ended_s, began_cpu_s, cpu_s
-        async with _nodes(options.nodes, settings) as nodes, trio.open_nursery() as nursery:
+        opening = _our_nodes(options.nodes) if is_ours else _nodes(options.nodes, SETTINGS[name])
+        async with opening as nodes, anyio.create_task_group() as nursery:
             for node in nodes:
-                nursery.start_soon(_listen, node, board)
-            began_cpu_s, started_s = time.process_time(), trio.current_time()
+                nursery.start_soon(_listen_ours if is_ours else _listen, node, board)
+            await anyio.sleep(0.1)
+            began_cpu_s, started_s = time.process_time(), anyio.current_time()
 
             async def publish(due: float) -> None:
                 number = len(due_s)
@@ -208,26 +224,29 @@ async def _run(name: str, load: str, options: argparse.Namespace) -> dict[str, A
                 board.publish(data)
                 await nodes[number % len(nodes)].publish(TOPIC, data)
 
-            if arrivals == "closed":
-                while trio.current_time() < started_s + options.seconds:
-                    await publish(trio.current_time())
-                    with trio.move_on_after(options.limit):
-                        await board.wait_done(len(due_s) - 1)
+            if kind == "closed":
+                allowed = int(window or 1)
+                while anyio.current_time() < started_s + options.seconds:
+                    await publish(anyio.current_time())
+                    if len(due_s) - board.delivered >= allowed:
+                        with anyio.move_on_after(options.limit) as waiting:
+                            await board.wait_delivered(len(due_s) - allowed + 1)
+                        allowed += waiting.cancelled_caught  # A lost payload gives up its place.
             else:
                 for moment in Arrivals.parse(arrivals).due_s(options.seconds, 1):
-                    await trio.sleep_until(started_s + moment)
+                    await anyio.sleep_until(started_s + moment)
                     await publish(started_s + moment)
-                with trio.move_on_after(options.limit):
-                    await board.wait_delivered(len(due_s))
-            ended_s, cpu_s = trio.current_time(), time.process_time() - began_cpu_s
+            with anyio.move_on_after(options.limit):
+                await board.wait_delivered(len(due_s))
+            ended_s, cpu_s = anyio.current_time(), time.process_time() - began_cpu_s
             nursery.cancel_scope.cancel()
 
-    with _constants(settings["modules"]):
+    with _constants({} if is_ours else SETTINGS[name]["modules"]):
         try:
             await measure()
         except Exception as error:
             # Stopped with messages under way, its services fall over each other: by then everything is counted.
-            if not ended_s:
+            if is_ours or not ended_s:
                 why = " ".join(str(_first(error)).split())
                 return {"size_bytes": size_bytes, "settings": name, "arrivals": arrivals, "failed": why}
     latencies = Histogram(round(1_000_000 * options.limit))
@@ -236,7 +255,8 @@ async def _run(name: str, load: str, options: argparse.Namespace) -> dict[str, A
             latencies.add(round(1_000_000 * (done_s - due)))
         else:
             latencies.add_missing()
-    window_s = ended_s - started_s if arrivals == "closed" else options.seconds
+    # A closed load is measured until its last delivery, so that the wait for a lost payload does not count.
+    window_s = max(options.seconds, max(board.done_s) - started_s) if kind == "closed" else options.seconds
     in_window = sum(0 < done_s <= started_s + window_s for done_s in board.done_s)
     return {
         "size_bytes": size_bytes,
@@ -253,27 +273,43 @@ async def _run(name: str, load: str, options: argparse.Namespace) -> dict[str, A
     }
 
 
+def _ratios(rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    best: dict[tuple[int, str], dict[str, float]] = {}
+    for row in rows:
+        side = row["settings"] if row["settings"] in OURS else "libp2p"
+        for arrivals in row["arrivals"], "best":
+            rates = best.setdefault((row["size_bytes"], arrivals), {})
+            rates[side] = max(rates.get(side, 0.0), row.get("delivered_per_s", 0.0))
+    return [
+        {"size_bytes": size_bytes, "arrivals": arrivals}
+        | {name: round(rates[name] / rates["libp2p"], 1) for name in OURS if name in rates}
+        for (size_bytes, arrivals), rates in sorted(best.items())
+        if rates.get("libp2p")
+    ]
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(description="The loads of p2pledger bench gossip on py-libp2p's gossipsub.")
+    parser = argparse.ArgumentParser(description="Compare p2pledger.gossip with py-libp2p's gossipsub.")
     parser.add_argument("--loads", nargs="+", default=DEFAULT_LOADS, metavar="SIZE@ARRIVALS")
     parser.add_argument("--nodes", type=int, default=8)
-    parser.add_argument("--seconds", type=float, default=10.0, help="of each load")
-    parser.add_argument("--limit", type=float, default=10.0, help="seconds after which a payload counts as lost")
-    parser.add_argument("--only", choices=sorted(SETTINGS), help="these settings and not the others")
+    parser.add_argument("--seconds", type=float, default=6.0, help="of each load")
+    parser.add_argument("--limit", type=float, default=6.0, help="seconds after which a payload counts as lost")
+    parser.add_argument("--only", nargs="+", choices=[*SETTINGS, *OURS], help="these settings and not the others")
     options = parser.parse_args(arguments)
     logging.disable(logging.CRITICAL)  # it warns of each message that it drops; they are counted here
     software = {"libp2p": version("libp2p"), "trio": version("trio"), "python": platform.python_version()}
-    names = [options.only] if options.only else list(SETTINGS)
+    names = options.only or [*SETTINGS, *OURS]
+    settings = {name: SETTINGS.get(name, {}) for name in names}
     print("software:", json.dumps(software))
     for name in names:
-        print(f"settings {name}:", json.dumps(SETTINGS[name]))
+        print(f"settings {name}:", json.dumps(settings[name]))
     rows = []
     for load in options.loads:
         for name in names:
-            row = trio.run(_run, name, load, options)
+            row = anyio.run(_run, name, load, options, backend="asyncio" if name == "asyncio" else "trio")
             rows.append(row)
             print(json.dumps(row), flush=True)
-    print(json.dumps({"software": software, "settings": {name: SETTINGS[name] for name in names}, "rows": rows}))
+    print(json.dumps({"software": software, "settings": settings, "rows": rows, "ratios": _ratios(rows)}))
     return 0
 
 

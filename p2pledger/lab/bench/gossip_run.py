@@ -26,16 +26,17 @@ from typing import Any, Final
 import trio
 import trio.lowlevel
 
+from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Event, Received, SessionClosed, SessionOpened
+from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Event, Send
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
 from p2pledger.engine.network.transport import LocalEnd, Sessions
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.generator import percentile
-from p2pledger.primitives.chain.messages import MAX_PAYLOAD_BYTES, Message, decode_message
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.chain.messages import MAX_PAYLOAD_BYTES
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["SpreadPlan", "SpreadRun", "run_spread"]
@@ -152,6 +153,7 @@ class _Node:
         self.number = number
         self.keypair = Keypair.from_seed(sha256(_NETWORK + number.to_bytes(4, "big")).digest())
         self.relay = Relay(self.keypair.public_key, relays=bool(plan.degree), degree=plan.degree or plan.nodes)
+        self.links = Links(self.relay)
         self.board = board
         self.sessions = Sessions(
             LocalEnd(_NETWORK, self.keypair, VALIDATOR, f"node-{number}"),
@@ -161,56 +163,29 @@ class _Node:
             log=lambda level, event, fields: None,
         )
         self.changed = trio.Event()
-        self.by_key: dict[bytes, int] = {}
-        self.by_session: dict[int, bytes] = {}
 
     async def deliver(self, events: Sequence[Event]) -> None:
+        now_ms = _now_ms()
         for event in events:
-            match event:
-                case Received(number, payload):
-                    key = self.by_session.get(number)
-                    if key is not None:
-                        self.take(key, number, payload)
-                case SessionOpened(number, identity):
-                    self.by_key[identity.node_key], self.by_session[number] = number, identity.node_key
-                    self.relay.opened(identity.node_key, is_dialled=event.is_dialled)
-                    self.changed.set()
-                case SessionClosed(number):
-                    key = self.by_session.pop(number, None)
-                    if key is not None:
-                        self.by_key.pop(key, None)
-                        self.relay.closed(key)
+            for delivery in self.links.handle(event, now_ms):
+                self.board.arrived(self.number, delivery.data)
+                self.relay.accept(delivery)
+        self.changed.set()
         self.flush()
 
     async def wait_sessions(self, count: int) -> None:
         """Until so many sessions are open."""
-        while len(self.by_key) < count:
+        while len(self.links.sessions) < count:
             self.changed = trio.Event()
             await self.changed.wait()
 
-    def take(self, key: bytes, number: int, payload: bytes) -> None:
-        try:
-            deliveries = self.relay.receive(key, decode_message(payload), _now_ms())
-        except PeerFault as fault:
-            self.board.faults.add(str(fault))
-            self.sessions.end(number, fault.code, str(fault))
-            return
-        for delivery in deliveries:
-            self.board.arrived(self.number, delivery.data)
-            self.relay.accept(delivery)
-
     def flush(self) -> None:
-        """What the relay wants to say; a message that goes to many is encoded once."""
-        encoded: dict[int, bytes] = {}
-        for outgoing in self.relay.out:
-            message: Message = outgoing.message
-            payload = encoded.get(id(message))
-            if payload is None:
-                payload = encoded[id(message)] = message.encode()
-            number = self.by_key.get(outgoing.key)
-            if number is not None:
-                self.sessions.send(number, payload, bulk=outgoing.bulk)
-        self.relay.out.clear()
+        for effect in self.links.take_effects():
+            if isinstance(effect, Send):
+                self.sessions.send(effect.session, effect.payload, bulk=effect.bulk)
+            elif isinstance(effect, Disconnect):
+                self.board.faults.add(effect.sentence)
+                self.sessions.end(effect.session, effect.code, effect.sentence)
 
     async def beat(self) -> None:
         while True:
