@@ -1,12 +1,10 @@
-"""The core floor's only door: chooses between the compiled core and the reference, and says which one runs.
+"""The kernels: hashing, signatures, proofs, the batch scanner and the state tree (docs/reference/core.md).
 
-`_core` (C behind Cython) is taken where it was built, `_reference` (plain Python, the same names and results, far
-slower) elsewhere. The environment variable P2PLEDGER_CORE decides when it is set: `reference` forces the
-reference, `compiled` makes a missing compiled core an error. P2PLEDGER_LEVEL forces a CPU level below the best one
-that there is. Everybody above this floor imports from here.
+This module selects the compiled core (C behind Cython) where it was built, and otherwise the reference core (plain
+Python: the same names and results, far slower). ``P2PLEDGER_CORE=reference`` forces the reference core, and
+``P2PLEDGER_CORE=compiled`` makes a missing compiled core an error. ``P2PLEDGER_LEVEL`` forces a lower CPU level.
 
-Where the reference runs, `verify_batch` takes libsodium's word for signatures that it accepts, which ZIP 215 then
-accepts too; the compiled core decides everything itself.
+``p2pledger.validation`` has a safer interface to the kernels that programs need most.
 """
 
 import os
@@ -45,6 +43,7 @@ __all__ = [
     "Branch",
     "BranchInUse",
     "Columns",
+    "Flags",
     "Limits",
     "MalformedBytes",
     "PlainMovement",
@@ -128,6 +127,23 @@ compiled: bool
 _reason: str
 
 
+class Flags(bytes):
+    """One byte for each item of a check: 1 if it is valid, else 0.
+
+    Unlike other bytes, it is true only if there is at least one item and all are valid.
+    """
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        return len(self) > 0 and 0 not in self
+
+    @property
+    def invalid(self) -> list[int]:
+        """The indexes of the invalid items."""
+        return [index for index, flag in enumerate(self) if not flag] if 0 in self else []
+
+
 def _verify_batch_by_libsodium(public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]) -> bytes:
     """n flags, 1 = valid under ZIP 215. public_keys n x 32 bytes, signatures n x 64 bytes, n messages.
 
@@ -207,7 +223,6 @@ if TYPE_CHECKING:
         ristretto_multiply,
         ristretto_sum,
         ristretto_to_edwards,
-        ristretto_valid,
         run_program,
         scan_batch,
         scan_transactions,
@@ -220,10 +235,11 @@ if TYPE_CHECKING:
         subtree_records,
         validate,
         verify_all,
-        verify_batch,
         verify_columns,
-        verify_proofs,
     )
+    from p2pledger._core import ristretto_valid as _ristretto_valid
+    from p2pledger._core import verify_batch as _verify_batch
+    from p2pledger._core import verify_proofs as _verify_proofs
 else:
     try:
         if _choice == "reference":
@@ -283,7 +299,6 @@ else:
     ristretto_multiply = _chosen.ristretto_multiply
     ristretto_sum = _chosen.ristretto_sum
     ristretto_to_edwards = _chosen.ristretto_to_edwards
-    ristretto_valid = _chosen.ristretto_valid
     run_program = _chosen.run_program
     scan_batch = _chosen.scan_batch
     scan_transactions = _chosen.scan_transactions
@@ -296,9 +311,10 @@ else:
     subtree_records = _chosen.subtree_records
     validate = _chosen.validate if compiled else _validate_by_libsodium
     verify_all = _chosen.verify_all if compiled else _verify_all_by_libsodium
-    verify_batch = _chosen.verify_batch if compiled else _verify_batch_by_libsodium
     verify_columns = _chosen.verify_columns if compiled else _verify_columns_by_libsodium
-    verify_proofs = _chosen.verify_proofs
+    _ristretto_valid = _chosen.ristretto_valid
+    _verify_batch = _chosen.verify_batch if compiled else _verify_batch_by_libsodium
+    _verify_proofs = _chosen.verify_proofs
 
     _level = os.environ.get("P2PLEDGER_LEVEL", "")
     if _level and compiled:
@@ -306,6 +322,21 @@ else:
             set_level(_level)
         except ValueError as error:
             raise ImportError(f"P2PLEDGER_LEVEL: {error}") from None
+
+
+def verify_batch(public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]) -> Flags:
+    """Verify n Ed25519 signatures under ZIP 215: n x 32 bytes of keys, n x 64 bytes of signatures, and n messages."""
+    return Flags(_verify_batch(public_keys, signatures, messages))
+
+
+def verify_proofs(proofs: Iterable[tuple[int, Buffer]]) -> Flags:
+    """Verify pairs of a ``ProofKind`` and its data (docs/internals/proof-kernels.md)."""
+    return Flags(_verify_proofs(proofs))
+
+
+def ristretto_valid(points: Buffer) -> Flags:
+    """Check that each 32 bytes encode a point of ristretto255 (RFC 9496)."""
+    return Flags(_ristretto_valid(points))
 
 
 def description() -> str:

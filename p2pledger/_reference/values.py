@@ -115,6 +115,10 @@ class Verdict(NamedTuple):
         """Whether every signature is."""
         return self.maker and 0 not in self.flags
 
+    def __bool__(self) -> bool:
+        """The same as ``valid``. A plain tuple would be true after a forgery."""
+        return self.valid
+
 
 GROUP_ORDER: Final = 2**252 + 27742317777372353535851937790883648493
 """The order of ristretto255, and of Ed25519's base point."""

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from p2pledger import core
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES, RETENTIONS
 from p2pledger.market.feature import NotApplicable, StatusEvents
@@ -23,6 +22,7 @@ from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.kernels import MerkleTree
 from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
 
 _MAX_HEADERS: Final = 1_000
@@ -61,7 +61,8 @@ def part_of(past: Past, scope: Reader, identifier: bytes, number: int) -> Retire
     height, wanted = parts[0]
     commitment, places = marks.decode_retirement(index.retirement(height))
     leaves = [leaf_of(*place, index.row(*place, height - 1) or b"") for place in places]
-    rows = tuple((at, leaves[at], tuple(core.merkle_proof(leaves, at))) for at in wanted)
+    tree = MerkleTree(leaves)
+    rows = tuple((at, leaves[at], tree.proof(at).path) for at in wanted)
     return RetiredPart(commitment, *_finality(past, height + 1), rows, number + 1 if parts[1:] else 0)
 
 

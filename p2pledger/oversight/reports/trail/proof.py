@@ -51,6 +51,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.kernels import MerkleTree
 
 __all__ = [
     "ProvedTrail",
@@ -251,9 +252,9 @@ def _step_record(
     evidence: Evidence, subject: Subject, leaves: Sequence[bytes], before: _Prover, after: _Prover
 ) -> _Record:
     _checked_step(evidence, subject)  # The witnesses learn which rows a checker will read.
+    tree = MerkleTree(leaves)
     transactions = tuple(
-        (each.index, each.signed, leaves[each.index], tuple(core.merkle_proof(leaves, each.index)))
-        for each in evidence.transactions
+        (each.index, each.signed, leaves[each.index], tree.proof(each.index).path) for each in evidence.transactions
     )
     changed = tuple((int(table), key) for table, key in evidence.changed)
     rows = _prove(before, evidence.before), _prove(after, evidence.after)
