@@ -51,6 +51,7 @@ PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.services.importing",
     "p2pledger.services.ocf",
     "p2pledger.oversight.pfmi",
+    "p2pledger.validation",
 )
 """The public modules added after e67925b. To publish one, give it ``__all__`` and list it here; that is permanent."""
 
@@ -405,7 +406,7 @@ def first_paragraph(thing: object) -> str:
 
 
 def methods(kind: type) -> Iterator[tuple[str, Any]]:
-    for name in dir(kind):
+    for name in vars(kind) if issubclass(kind, bytes) else dir(kind):
         getattr(kind, name, None)  # A feature's method is loaded by its first use.
         member = inspect.getattr_static(kind, name)
         is_member = isinstance(member, (property, classmethod, staticmethod)) or inspect.isfunction(member)
@@ -444,6 +445,8 @@ def thing_part(name: str, thing: Any) -> Iterator[str]:
 
 def parameters(function: Any) -> str:
     """The names of the parameters, without types: those are in the source and in every editor."""
+    if inspect.isclass(function) and issubclass(function, bytes):  # The built-in constructor has no signature.
+        return "(data)"
     found = list(inspect.signature(function).parameters.values())
     if found and found[0].name in ("self", "cls"):
         found = found[1:]

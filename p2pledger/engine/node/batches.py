@@ -146,10 +146,24 @@ def check_batches(
     All signatures are checked at once, since many cost less than few. ``may_make`` says whether a key may make batches
     in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.
     """
+    return verify_batches(scan_batches(datas, network_id, parameters, may_make, digests))
+
+
+def scan_batches(
+    datas: Sequence[bytes],
+    network_id: bytes,
+    parameters: Parameters,
+    may_make: Callable[[bytes, int], bool],
+    digests: Sequence[bytes | None] = (),
+) -> list[core.Columns | BadBatch]:
+    """The first stage of ``check_batches``: everything but the signatures."""
     known = zip(datas, digests or [None] * len(datas), strict=True)
-    results = [_scanned(data, digest, network_id, parameters, may_make) for data, digest in known]
-    scanned = [result for result in results if not isinstance(result, BadBatch)]
-    verdicts = iter(core.verify_all(scanned))
+    return [_scanned(data, digest, network_id, parameters, may_make) for data, digest in known]
+
+
+def verify_batches(results: Sequence[core.Columns | BadBatch]) -> list[core.Columns | BadBatch]:
+    """The second stage of ``check_batches``: the signatures of the batches that passed the first."""
+    verdicts = iter(core.verify_all([result for result in results if not isinstance(result, BadBatch)]))
     return [result if isinstance(result, BadBatch) else _judged(result, next(verdicts)) for result in results]
 
 

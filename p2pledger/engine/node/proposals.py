@@ -19,7 +19,7 @@ nobody wants it any more.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Final
@@ -30,7 +30,7 @@ from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive
-from p2pledger.engine.node.batches import BatchPool
+from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.flow_control import BlockRoom
@@ -77,6 +77,21 @@ class _Question:
     missing: list[bytes] = field(default_factory=list)
 
 
+def is_admitted(genesis: Genesis, proposer: bytes) -> bool:
+    """Return False for a miner without a seat in a network that is not public. Other engines check their proposers."""
+    is_open = genesis.engine != "pow" or genesis.profile == "public"
+    return is_open or genesis.validator_set.signer_of(proposer) is not None
+
+
+def batches_fault(block: Block, state: core.Version, batches: Sequence[HeldBatch]) -> str:
+    """Return why a block on this state may not order these checked batches, or "" if it may."""
+    version = block.header.protocol_version
+    if any(held.columns.rules_version > version for held in batches):
+        return "rules_not_in_force"
+    size_bytes, works = sum(held.size_bytes for held in batches), (held.work_in(version) for held in batches)
+    return block_limits(state).exceeded_by(len(block.digests), size_bytes, works)
+
+
 class Proposals:
     """What the engine has asked about blocks, and what it takes to answer."""
 
@@ -95,9 +110,6 @@ class Proposals:
         block that is not accepted yet."""
         self._genesis = genesis
         self._parameters = genesis.parameters
-        is_open = genesis.engine != "pow" or genesis.profile == "public"
-        self._miners = None if is_open else genesis.validator_set
-        """Who may search for work; None where anybody may, or where the engine checks proposers."""
         self._key = key
         self._chain = chain
         self._pool = pool
@@ -168,7 +180,7 @@ class Proposals:
 
     def _judge(self, block: Block, now_ms: int) -> Verdict:
         header = block.header
-        if self._miners is not None and self._miners.signer_of(header.proposer) is None:
+        if not is_admitted(self._genesis, header.proposer):
             return Verdict(block, "not_admitted")
         if block.height <= self._chain.root.block.height:
             return Verdict(block, "old_height")
@@ -205,11 +217,7 @@ class Proposals:
                 batches.append(held)
                 if self._chain.orders(parent, digest):
                     return Verdict(block, "batch_already_ordered")
-                if held.columns.rules_version > block.header.protocol_version:
-                    return Verdict(block, "rules_not_in_force")
-        size_bytes = sum(held.size_bytes for held in batches)
-        works = (held.work_in(block.header.protocol_version) for held in batches)
-        if why := block_limits(parent.outcome.version).exceeded_by(len(block.digests), size_bytes, works):
+        if why := batches_fault(block, parent.outcome.version, batches):
             return Verdict(block, why)
         return Verdict(block, None, tuple(missing)) if missing else Verdict(block, "")
 

@@ -12,31 +12,25 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from p2pledger import core
-from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.rules_in_force import may_follow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.batch_makers import Makers
-from p2pledger.engine.node.batches import BadBatch, check_batch
-from p2pledger.engine.node.eligibility import standing_of
-from p2pledger.engine.node.engines import rule_of
+from p2pledger.engine.node.batches import BadBatch, HeldBatch, check_batch
 from p2pledger.engine.node.epochs import Epochs
+from p2pledger.engine.node.proposals import batches_fault
 from p2pledger.engine.server.anchor import check_blocks, final_block, proved_state
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.store import Store, StoredBlock
+from p2pledger.engine.storage.store import Store
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.oversight.verification.headers import BadHeader, check_header
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
-from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
-from p2pledger.primitives.hashing import SEAL_TAG
-from p2pledger.primitives.keys import verify
 
 __all__ = ["Step", "closing_of", "genesis_step", "walk"]
 
@@ -79,23 +73,15 @@ def _anchor_step(genesis: Genesis, store: Store) -> Step:
 def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
     """All final blocks from height 1 on, or above the anchor of a pruned store. PeerFault names one that is wrong."""
     step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis)
-    epochs = Epochs(genesis)
-    makers, spec = Makers(genesis, epochs), Chainspec.of(genesis)
+    makers, spec = Makers(genesis, Epochs(genesis)), Chainspec.of(genesis)
     for stored in store.blocks(step.block.height + 1, store.load().height):
         where = f"block {stored.id.hex()} at height {stored.height}"
         parent, outcome = step.block, step.after
         try:
             block = Block.decode(stored.data)
-            validators = epochs.validators(outcome.version, epochs.after(parent.height))
-            if genesis.excludes(block.header):
-                raise PeerFault("a restart has abandoned it", code="abandoned_block")
-            if (restart := genesis.restart_at(block.height)) is not None:
-                validators = restart.validators
-            _check_header(genesis, parent, outcome, block, stored, validators)
-            if not may_follow(block.header, parent.header, outcome.version, spec):
-                raise PeerFault(f"rules version {block.header.protocol_version} is not in force", code="bad_block")
-            if genesis.engine != _SIGNED_BY_VOTES:
-                _check_producer(genesis, parent, outcome, block)
+            if block.id != stored.id or block.height != stored.height:
+                raise PeerFault("its bytes are those of another block", code="bad_block")
+            validators = check_header(genesis, spec, parent, outcome, block)
             columns = []
             for digest in block.digests:
                 data = store.batch(digest)
@@ -108,19 +94,19 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
                     raise PeerFault(f"its batch {digest.hex()} is not valid: {checked.sentence}", code="bad_batch")
                 if checked.digest != digest:
                     raise PeerFault(f"the batch stored under {digest.hex()} is another one", code="bad_batch")
-                if checked.rules_version > block.header.protocol_version:
-                    raise PeerFault(f"the rules of its batch {digest.hex()} are not in force", code="bad_batch")
                 columns.append(checked)
-            costs = costs_in(block.header.protocol_version)
-            size_bytes, works = sum(len(each.data) for each in columns), (sum(each.work(costs)) for each in columns)
-            if why := block_limits(outcome.version).exceeded_by(len(columns), size_bytes, works):
+            why = batches_fault(block, outcome.version, [HeldBatch(each.data, each, 0, 0) for each in columns])
+            if why == "rules_not_in_force":
+                raise PeerFault("the rules of one of its batches are not in force", code="bad_batch")
+            if why:
                 raise PeerFault(f"it exceeds the capacity in force: {why}", code="bad_block")
             certificate = None
             if stored.certificate is not None:
                 certificate = Certificate.decode(stored.certificate.data)
                 _check_finalisation(genesis, block, certificate, validators)
         except P2PLedgerError as error:
-            raise PeerFault(f"{where}: {error}", code=error.code) from None
+            code = "bad_block" if isinstance(error, BadHeader) else error.code
+            raise PeerFault(f"{where}: {error}", code=code) from None
         after = execute_block(outcome.version, columns, header=block.header, spec=spec)
         receipts = store.receipts(block.height)
         if receipts is not None and receipts.codes != after.codes:
@@ -151,45 +137,6 @@ def closing_of(genesis: Genesis, store: Store, last: Step) -> tuple[tuple[Block,
             _check_finalisation(genesis, path[0], certificate, epochs.validators(last.before.version, epoch))
             return tuple(reversed(path)), certificate
     return None
-
-
-def _check_header(
-    genesis: Genesis, parent: Block, outcome: Outcome, block: Block, stored: StoredBlock, validators: Validators
-) -> None:
-    """PeerFault with the rule that is broken."""
-    header = block.header
-    led = (
-        genesis.engine != _SIGNED_BY_VOTES or header.proposer == validators.members[validators.leader(header.view)].key
-    )
-    rules = (
-        (block.id == stored.id and block.height == stored.height, "its bytes are those of another block"),
-        (header.network_id == genesis.network_id, "it belongs to another network"),
-        (header.height == parent.height + 1 and header.parent == parent.id, "its parent is not the block below it"),
-        (header.time_ms > parent.header.time_ms, "its time is not after that of its parent"),
-        (header.view > parent.header.view, "its view is not after that of its parent"),
-        (header.epoch == validators.epoch, "its epoch is not that of its height"),
-        (header.validators_hash == validators.hash, "its validators are not those of the epoch"),
-        (led, "its proposer is not the leader of its view"),
-        (
-            header.parent_state_root == outcome.state_root,
-            f"executing the block below it gives state {outcome.state_root.hex()}, not what its header says",
-        ),
-        (header.parent_receipts_root == outcome.receipts_root, "executing the block below it gives other receipts"),
-    )
-    for holds, sentence in rules:
-        if not holds:
-            raise PeerFault(sentence, code="bad_block")
-
-
-def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Block) -> None:
-    """Whether whoever sealed this block might make it on the state after its parent. (Chain family.)"""
-    header, rule = block.header, rule_of(genesis)
-    if not verify(header.proposer, block.seal or bytes(64), SEAL_TAG + block.id):
-        raise PeerFault("it is not sealed by its producer", code="bad_seal")
-    standing = standing_of(genesis, outcome.version, parent.header.view)
-    judged = rule.form(header) or rule.judge(header, BlockRef.of(parent.header), standing)
-    if isinstance(judged, str):
-        raise PeerFault(f"its producer was not eligible ({judged})", code=judged)
 
 
 def _check_finalisation(genesis: Genesis, block: Block, certificate: Certificate, validators: Validators) -> None:
