@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from dataclasses import asdict
 from pathlib import Path
-from typing import Annotated
+from textwrap import shorten
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,30 +14,54 @@ from p2pledger.cli.measurement.bench_options import ResultsArgument
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, table
 
+if TYPE_CHECKING:
+    from p2pledger.lab.bench.compare import Difference
+
 
 @command
 def bench_compare(
     before: ResultsArgument,
-    after: Annotated[Path, typer.Argument(help="Another result folder of the same benchmark.")],
+    after: Annotated[Path, typer.Argument(help="Another result folder of the same load.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Compare two results. Exit code 1 if the second is worse by more than the intervals of both.
+    """Compare the latency, throughput and failures of two settings, versions or machines.
+
+    Exit code 1 if a figure of the second result is worse beyond the noise. Between equal systems, that happens at most
+    once in twenty comparisons. Each result needs three runs or more.
 
     \b
     Example: p2pledger bench compare before after
     """
-    from dataclasses import asdict
-
-    from p2pledger.lab.bench.compare import compare
-    from p2pledger.lab.bench.headings import heading
+    from p2pledger.lab.bench.compare import changes, compare
     from p2pledger.lab.bench.results import Results
 
-    differences = compare(Results.open(before), Results.open(after))
-    worse = any(difference.verdict == "worse" for difference in differences)
+    pair = Results.open(before), Results.open(after)
+    lines, changed = compare(*pair), changes(*pair)
+    worse = any(line.verdict == "worse" for line in lines)
     if as_json:
-        emit("p2pledger.bench.compare/1", {"worse": worse, "differences": [asdict(line) for line in differences]})
+        lists = {"changes": list(map(asdict, changed)), "differences": list(map(asdict, lines))}
+        emit("p2pledger.bench.compare/1", {"worse": worse, **lists})
     else:
-        rows = [(line.row, heading(line.figure), line.before, line.after, line.verdict) for line in differences]
-        print(table(("row", "figure", "before", "after", "verdict"), rows, right=("before", "after")))
+        rows = [(change.name, _setting(change.before), _setting(change.after)) for change in changed]
+        print(table(("changed", "before", "after"), rows) if rows else "Settings, software and machine are the same.")
+        titles = "row", "figure", "before", "after", "change", "verdict"
+        print(f"\n{table(titles, map(_cells, lines), right=titles[2:5])}")
     if worse:
         raise SystemExit(1)
+
+
+def _setting(value: object) -> str:
+    return "default" if value in (None, "") else shorten(str(value), 70)
+
+
+def _cells(line: Difference) -> tuple[str, ...]:
+    from p2pledger.lab.bench.headings import figure_text, heading
+
+    before, after, change = line.before, line.after, ""
+    with suppress(ValueError):  # A flag, a missing figure, or one over the limit.
+        one, other = float(before), float(after)
+        before, after = (figure_text({line.figure: value}, line.figure) for value in (one, other))
+        if one and not line.figure.endswith("_share"):
+            change = f"{round(100 * (other / one - 1)):+,} %"
+    verdict = f"{line.verdict} ({line.why})" if line.why else line.verdict
+    return line.row, heading(line.figure), before, after, change, verdict

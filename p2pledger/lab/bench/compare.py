@@ -1,108 +1,275 @@
-"""Two results side by side: what became better, what became worse, and what is noise.
+"""Compares two results of the same load: ``p2pledger bench compare``.
 
-A row of one is set beside the row of the same load in the other. A latency is worse if it is greater *and* the
-intervals of the two, each from whole runs, do not overlap. Without repetitions there is no interval, so nothing is
-called a regression but what one side did correctly and the other did not. What was measured has to be the same: the
-same load on as many nodes, links and cores as the plan names; and whole, for a partial result may lack its worst row.
+The systems may differ in anything: parameters, validators, links, software or machine. The load may not, and both
+results must be complete, since a partial one may lack its worst row.
+
+A measurement runs each row once before it repeats any. Such a *round* is the unit of the test (``significance.py``),
+which decides on all figures of all rows together. An incorrect run is no matter of chance, and needs no test.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from typing import Any, Final
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from statistics import fmean, geometric_mean
+from typing import Any, Final, NamedTuple
 
+from p2pledger.lab.bench import finality, gossip
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import NATIVE
-from p2pledger.lab.bench.statistics import Interval
+from p2pledger.lab.bench.significance import MIN_RUNS, Runs, has_enough_runs, increased, runs_needed
+from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.load.market_flow import INVESTORS
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["Difference", "compare"]
+__all__ = ["Change", "Difference", "changes", "compare"]
 
-_KEYS: Final = {
-    "finality": ("arrivals",),
-    "gossip": ("size_bytes", "nodes", "degree", "arrivals"),
+_Row = dict[str, Any]
+
+
+class _Kind(NamedTuple):
+    """How to read the results of one benchmark."""
+
+    load: tuple[str, ...]
+    """The fields by which rows are paired."""
+    title: tuple[str, ...]
+    throughput: str
+    succeeded: str
+    """The field of a run that counts the successes among ``submitted``."""
+    rows_of: Callable[[Sequence[Mapping[str, Any]]], list[_Row]]
+
+
+_KINDS: Final = {
+    "finality": _Kind(("arrivals",), ("arrivals",), "committed_per_s", "committed", finality.rows_of),
+    "gossip": _Kind(
+        ("size_bytes", "arrivals"),
+        ("size_bytes", "nodes", "degree", "arrivals"),
+        "delivered_per_s",
+        "delivered",
+        gossip.rows_of,
+    ),
 }
-_SAME: Final = ("workload", "validators", "engine", "network", "seconds", "warmup_s", "limit_s", "parameters")
-"""Fields in which the plans have to be equal: another measurement is neither faster nor slower."""
-_LATER: Final = {"investors": INVESTORS, "through": NATIVE}
-"""More such fields, with their values in results that were stored without them."""
-_FLAGS: Final = (("correct", False), ("saturated", True), ("sustained", False))
-"""Flags, and which of their two values is bad."""
-_LATENCIES: Final = ("p50_ms", "p99_ms")
+_LOAD: Final = dict.fromkeys(("workload", "seconds", "warmup_s", "limit_s")) | {
+    "investors": INVESTORS,
+    "through": NATIVE,
+    "generators": 1,
+}
+"""The fields in which the plans must be equal, with their values in results that were stored without them."""
+_LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
+_FAILED: Final = "failed_share"
+_FLAGS: Final = {"saturated": True, "sustained": False}
+"""Flags, and their bad values."""
+_WEIGHTS: Final = {"p99_ms": 0.5, _FAILED: 0.5} | dict.fromkeys(_FLAGS, 0.2)
+"""One stall moves these figures. At full weight, their noise would hide changes of the others."""
+_ALL_ROWS: Final = "all rows"
+FEW_FAILURES: Final = 0.01
+"""A share of the load whose loss does not flatter the latency of the rest."""
 
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One figure of one row. ``verdict``: better, worse, or same (the intervals overlap), or not comparable."""
+    """One figure of one row. ``verdict`` is better, worse, same, or not comparable, which ``why`` explains.
+
+    ``runs_needed`` is the number of runs in each result that would give a verdict, if more runs would help; else 0.
+    """
 
     row: str
     figure: str
     before: str
     after: str
     verdict: str
+    why: str = ""
+    runs_needed: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A setting, or a fact about the software or the machine, in which two results differ. None is the default."""
+
+    name: str
+    before: Any
+    after: Any
+
+
+class _Figure(NamedTuple):
+    """A line without its verdict, and the figure's value in each round."""
+
+    line: Difference
+    runs: Runs
+
+    @property
+    def costs(self) -> Runs:
+        before, after = ([_cost(self.line.figure, value) for value in side] for side in self.runs)
+        return before, after
+
+    @property
+    def weight(self) -> float:
+        return _WEIGHTS.get(self.line.figure, 1.0) * (2 if self.line.row == _ALL_ROWS else 1)
 
 
 def compare(before: Results, after: Results) -> list[Difference]:
-    """Row by row. InvalidInput where the two measured different things."""
+    """Return a verdict on each figure of each row. Between equal systems, any is "worse" at most once in twenty times.
+
+    Raises InvalidInput for results that are partial, damaged, or of different loads.
+    """
+    kind = _check(before, after)
+    ones, others = _loads(before, kind), _loads(after, kind)
+    if not (shared := [load for load in ones if load in others]):
+        raise InvalidInput("the two results have no row in common", code="usage")
+    rounds = [min(len(side[load][1]) for load in shared) for side in (ones, others)]
+    entries: list[Difference | _Figure] = []
+    for load in shared:
+        (one, runs), (other, other_runs) = ones[load], others[load]
+        entries += _entries(kind, (one, other), (runs[: rounds[0]], other_runs[: rounds[1]]))
+    entries += _over_all_rows(kind, [entry for entry in entries if isinstance(entry, _Figure)])
+    figures = [entry for entry in entries if isinstance(entry, _Figure)]
+    verdicts = iter(_verdicts(figures))
+    lines = [next(verdicts) if isinstance(entry, _Figure) else entry for entry in entries]
+    for load, (row, _) in (ones | others).items():
+        if load not in shared:
+            counts = (str(len(side[load][1])) if load in side else "-" for side in (ones, others))
+            lines.append(replace(_line(_title(kind, row, row), "runs", *counts), why="only one result has this row"))
+    return [line for line in lines if line.figure not in _FLAGS or line.before != line.after or line.verdict == "worse"]
+
+
+def changes(before: Results, after: Results) -> list[Change]:
+    """Return the settings, and the facts about the software and the machine, that differ."""
+    plans = [_plan(results) for results in (before, after)]
+    # A field that one plan lacks was added by a later version.
+    settings = [name for name in plans[0] if name in plans[1] and name not in ("parameters", "arrivals")]
+    one, other = (
+        {name: plan[name] for name in settings}
+        | plan.get("parameters", {})
+        | {name: value for name, value in asdict(results.machine).items() if not name.startswith("fsync")}
+        for results, plan in zip((before, after), plans, strict=True)
+    )
+    return [Change(name, one.get(name), other.get(name)) for name in one | other if one.get(name) != other.get(name)]
+
+
+def _plan(results: Results) -> dict[str, Any]:
+    """Return the plan, with the network and the number of generators if the result is of ``bench load``."""
+    load = results.arguments.get("load", {})
+    return dict(results.arguments.get("plan", {})) | {key: load[key] for key in ("genesis_hash", "generators") if load}
+
+
+def _check(before: Results, after: Results) -> _Kind:
     if before.kind != after.kind:
         raise InvalidInput(f"results of {before.kind} and of {after.kind} cannot be compared", code="usage")
-    if before.kind not in _KEYS:
+    if before.kind not in _KINDS:
         raise InvalidInput(f"results of {before.kind} have no rows to compare", code="usage")
     for results in (before, after):
         if results.status != "complete":
             raise InvalidInput(
                 "these results are partial: the measurement was interrupted", where=str(results.folder), code="usage"
             )
-    plans = [results.arguments.get("plan", {}) for results in (before, after)]
-    for name in (*_SAME, *_LATER):
-        one, other = (plan.get(name, _LATER.get(name)) for plan in plans)
+    for name, default in _LOAD.items():
+        one, other = (_plan(results).get(name, default) for results in (before, after))
         if one != other:
             raise InvalidInput(
-                "the two results measured different things", why=f"{name} was {one!r} and then {other!r}", code="usage"
+                "the two results measured different things",
+                why=f"{name} was {one!r} and then {other!r}",
+                hint="Only the system may differ, not the load",
+                code="usage",
             )
-    keys = _KEYS[before.kind]
-    others = {tuple(row.get(key) for key in keys): row for row in after.rows}
-    found = [
-        difference
-        for row in before.rows
-        if (other := others.get(tuple(row.get(key) for key in keys))) is not None
-        for difference in _differences(", ".join(f"{key} {row.get(key)}" for key in keys), row, other)
-    ]
-    if not found:
-        raise InvalidInput("the two results have no row in common", code="usage")
-    return found
+    return _KINDS[before.kind]
 
 
-def _differences(name: str, before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Difference]:
-    for flag, bad in _FLAGS:
-        if before.get(flag) != after.get(flag):
-            if before.get(flag) is None or after.get(flag) is None:
-                continue  # it was not asked, for want of figures
-            verdict = "worse" if after.get(flag) == bad else "better"
-            yield Difference(name, flag, str(before.get(flag)), str(after.get(flag)), verdict)
-    for figure in _LATENCIES:
-        one, other = before.get(figure), after.get(figure)
-        if one is None or other is None:
-            yield Difference(name, figure, _text(one), _text(other), "not comparable")
-            continue
-        was, now = _interval(before, figure), _interval(after, figure)
-        if was is None or now is None or was.overlaps(now):
-            verdict = "same" if was is not None and now is not None else "not comparable"
+def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, list[_Row]]]:
+    """Return for each load its row, and the figures of each of its runs."""
+    try:
+        loads = {tuple(row[key] for key in kind.load): (dict(row), list[_Row]()) for row in results.rows}
+        for run in results.runs():
+            histogram, [figures] = histogram_of(run), kind.rows_of([run])
+            for name, share in _LATENCIES.items():
+                found_us = histogram.percentile_us(share) if len(histogram) else None
+                figures[name] = (histogram.limit_us if found_us is None else found_us) / 1000
+            figures[kind.throughput] = run[kind.throughput]
+            failed = run["submitted"] - run[kind.succeeded] - sum(run.get("expected", {}).values())
+            figures[_FAILED] = failed / max(1, run["submitted"])
+            loads[tuple(figures[key] for key in kind.load)][1].append(figures)
+        for row, runs in loads.values():
+            if len(runs) != row["runs"]:
+                raise ValueError(f"{len(runs)} of the {row['runs']} runs of {row['arrivals']} are there")
+            row[_FAILED] = round(fmean(run[_FAILED] for run in runs), 6) if row["correct"] else None
+    except (KeyError, TypeError, ValueError, PeerFault) as error:
+        where = str(results.folder)
+        raise InvalidInput("the runs cannot be read", where=where, why=repr(error), code="no_results") from error
+    return loads
+
+
+def _entries(
+    kind: _Kind, rows: tuple[_Row, _Row], runs: tuple[list[_Row], list[_Row]]
+) -> Iterator[Difference | _Figure]:
+    """Yield the figures of one load that need the test, and a finished line for each of the others."""
+    title, is_correct = _title(kind, *rows), [row["correct"] for row in rows]
+    if is_correct[0] != is_correct[1]:
+        yield replace(_line(title, "correct", *is_correct), verdict="better" if is_correct[1] else "worse")
+    for name in (*_FLAGS, *_LATENCIES, kind.throughput, _FAILED):
+        values = [row.get(name) for row in rows]
+        line = _line(title, name, *values)
+        if None in values:
+            if name not in _FLAGS:
+                why = "the generator was late" if any(row.get("saturated") for row in rows) else "no latencies"
+                yield replace(line, why=why if all(is_correct) else "a run was not correct")
+        elif all(isinstance(value, str) for value in values):
+            yield replace(line, why="both are over the limit")
         else:
-            verdict = "worse" if now.low > was.high else "better"
-        yield Difference(name, figure, _text(one), _text(other), verdict)
+            yield _Figure(line, ([run[name] for run in runs[0]], [run[name] for run in runs[1]]))
 
 
-def _interval(row: Mapping[str, Any], figure: str) -> Interval | None:
-    """None where a single run says nothing about others."""
-    stem = figure.removesuffix("_ms")
-    low, high = row.get(f"{stem}_low_ms"), row.get(f"{stem}_high_ms")
-    if low is None or high is None or row.get("runs", 1) < 2:
-        return None
-    return Interval((low + high) / 2, low, high, row["runs"])
+def _over_all_rows(kind: _Kind, figures: Sequence[_Figure]) -> Iterator[_Figure]:
+    """Yield geometric means over the rows. They show a general change that the noise of each single row hides."""
+    for name in (*_LATENCIES, kind.throughput):
+        if len(rows := [figure.runs for figure in figures if figure.line.figure == name]) > 1:
+            before, after = (
+                [geometric_mean(map(_positive, values)) for values in zip(*side, strict=True)]
+                for side in zip(*rows, strict=True)
+            )
+            means = (round(geometric_mean(side), 2) for side in (before, after))
+            yield _Figure(_line(_ALL_ROWS, name, *means), (before, after))
 
 
-def _text(value: Any) -> str:
-    return "-" if value is None else str(value)
+def _verdicts(figures: Sequence[_Figure]) -> Iterator[Difference]:
+    costs, weights = [figure.costs for figure in figures], [figure.weight for figure in figures]
+    worse, better = increased(costs, weights), increased([(after, before) for before, after in costs], weights)
+    lossy = {
+        line.row
+        for (line, (before, after)), is_worse in zip(figures, worse, strict=True)
+        if (line.figure == _FAILED and fmean(after) > fmean(before) + FEW_FAILURES)
+        or (line.figure.endswith("_per_s") and is_worse)
+    }
+    for (line, _), runs, is_worse, is_better in zip(figures, costs, worse, better, strict=True):
+        if is_better and line.figure in _LATENCIES and lossy and line.row in (*lossy, _ALL_ROWS):
+            yield replace(line, why="faster, but less of the load succeeded")
+        elif is_worse or is_better:
+            yield replace(line, verdict="worse" if is_worse else "better")
+        elif not has_enough_runs(*map(len, runs)):
+            yield replace(line, why=f"too few runs to tell: each result needs {MIN_RUNS}", runs_needed=MIN_RUNS)
+        elif line.figure in _FLAGS:
+            yield replace(line, why="within the noise")
+        elif needed := runs_needed(runs):
+            yield replace(line, why=f"too noisy to tell: each result needs about {needed} runs", runs_needed=needed)
+        else:
+            yield replace(line, verdict="same")
+
+
+def _cost(figure: str, value: float) -> float:
+    """Return a positive number that is greater where the figure is worse."""
+    if figure in _FLAGS:
+        return 2.0 if value == _FLAGS[figure] else 1.0
+    if figure == _FAILED:
+        return value + 0.03  # Otherwise the first lost transaction would be an infinite increase.
+    return _positive(value) if figure in _LATENCIES else 1 / _positive(value)
+
+
+def _positive(value: float) -> float:
+    return max(value, 0.001)
+
+
+def _title(kind: _Kind, one: _Row, other: _Row) -> str:
+    return ", ".join(f"{key} {one[key]}" for key in kind.title if one[key] == other[key])
+
+
+def _line(row: str, figure: str, *values: object) -> Difference:
+    before, after = ("-" if value is None else str(value) for value in values)
+    return Difference(row, figure, before, after, "not comparable")

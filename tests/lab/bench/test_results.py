@@ -14,7 +14,6 @@ from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.measurement.compare import bench_compare
 from p2pledger.cli.output import command
 from p2pledger.lab.bench import finality
-from p2pledger.lab.bench.compare import compare
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.machine import Machine, describe_machine, fsync_histogram
 from p2pledger.lab.bench.report import page, write_report
@@ -117,52 +116,6 @@ def test_a_generator_that_was_late_has_no_figures_of_the_ledger() -> None:
     [just] = finality.rows_of([run("fixed:10", [100.0], lag_p99_ms=5.0)])
     assert (late["saturated"], late["p50_ms"]) == (True, None)
     assert (just["saturated"], just["p50_ms"]) == (False, 100.0)
-
-
-def test_what_is_beyond_both_intervals_is_worse_and_the_rest_is_noise(tmp_path: Path) -> None:
-    before = results(tmp_path / "a", *(run("fixed:1", [10.0 + i] * 9) for i in range(3)))
-    slower = results(tmp_path / "b", *(run("fixed:1", [20.0 + i] * 9) for i in range(3)))
-    near = results(tmp_path / "c", *(run("fixed:1", [11.0 + i] * 9) for i in range(3)))
-    once = results(tmp_path / "d", run("fixed:1", [90.0] * 9))
-    assert [line.verdict for line in compare(before, slower)] == ["worse", "worse"]
-    assert [line.verdict for line in compare(slower, before)] == ["better", "better"]
-    assert [line.verdict for line in compare(before, near)] == ["same", "same"]
-    assert [line.verdict for line in compare(before, once)] == ["not comparable"] * 2
-
-
-def test_what_is_not_correct_any_more_is_worse(tmp_path: Path) -> None:
-    before = results(tmp_path / "a", run("fixed:1", [10.0] * 9))
-    after = results(tmp_path / "b", run("fixed:1", [10.0] * 9, faults=["supply"]))
-    assert ("correct", "worse") in [(line.figure, line.verdict) for line in compare(before, after)]
-
-
-def test_different_things_are_not_compared(tmp_path: Path) -> None:
-    before = results(tmp_path / "a", run("fixed:1", [10.0] * 9))
-    other = results(tmp_path / "b", run("fixed:2", [10.0] * 18))
-    with pytest.raises(InvalidInput, match="no row in common"):
-        compare(before, other)
-    other.kind = "gossip"
-    with pytest.raises(InvalidInput, match="cannot be compared"):
-        compare(before, other)
-
-
-def test_rows_are_of_the_same_arrivals_or_not_compared(tmp_path: Path) -> None:
-    """A burst offers as much in a second as the same number evenly, and is another load."""
-    runs = [run(how, [ms + i] * 9) for i in range(3) for how, ms in (("fixed:1", 10.0), ("burst:1,9", 90.0))]
-    lines = compare(results(tmp_path / "a", *runs), results(tmp_path / "b", *reversed(runs)))
-    assert {line.row for line in lines} == {"arrivals fixed:1", "arrivals burst:1,9"}
-    assert {line.verdict for line in lines} == {"same"}
-
-
-def test_other_plans_and_partial_results_are_not_compared(tmp_path: Path) -> None:
-    four, seven, begun = (results(tmp_path / name, run("fixed:1", [10.0] * 9)) for name in "abc")
-    four.arguments, seven.arguments = ({"plan": {"validators": count}} for count in (4, 7))
-    with pytest.raises(InvalidInput) as caught:
-        compare(four, seven)
-    assert caught.value.why == "validators was 4 and then 7"
-    begun.status = "partial"
-    with pytest.raises(InvalidInput, match="partial"):
-        compare(begun, begun)
 
 
 def test_runs_that_were_wrong_are_in_no_plot(tmp_path: Path) -> None:

@@ -1,0 +1,23 @@
+"""``p2pledger bench compare``: its table, its JSON and its exit code."""
+
+from tests.lab.bench.test_results import results, run
+
+
+def test_it_prints_changes_and_verdicts_and_fails_if_one_is_worse(p2pledger, tmp_path):
+    def measured(name, ms, runs=3, **parameters):
+        made = results(tmp_path / name, *[run("fixed:1", [ms] * 9)] * runs)
+        made.arguments["plan"] = {"parameters": parameters}
+        made.save()
+        return made.folder
+
+    before, after = measured("before", 1.0), measured("after", 2.0, block_interval_ms=70)
+    done = p2pledger("bench", "compare", before, after)
+    lines = [" ".join(line.split()) for line in done.data.splitlines()]
+    assert (done.code, lines[1]) == (1, "block_interval_ms default 70")
+    assert lines[4] == "arrivals fixed:1 median (ms) 1 2 +100 % worse"
+    done = p2pledger("bench", "compare", after, before, "--json")
+    assert (done.code, done.values["worse"], done.values["differences"][0]["verdict"]) == (0, False, "better")
+    assert done.values["changes"] == [{"name": "block_interval_ms", "before": 70, "after": None}]
+    done = p2pledger("bench", "compare", before, measured("once", 9.0, runs=1))
+    assert done.code == 0
+    assert "not comparable (too few runs to tell: each result needs 3)" in done.data
