@@ -6,13 +6,17 @@ import signal
 import subprocess
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.consortium import Consortium, load_genesis, validator_names
+from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.tune import from_network
+from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import environment
 from tests.lab.bench.surfaces import Surface, valley
 
@@ -62,6 +66,8 @@ def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
         ("--network missing.toml", 2, "cannot be read"),
         ("--set batch_delay=5", 2, "Did you mean batch_delay_ms?"),
         ("--set block_bytes=5", 3, "limits are inconsistent"),
+        ("--from nowhere", 3, "there is no cluster here"),
+        ("--from nowhere.json", 3, "network file"),
         ("--set block_bytes=999999 --set block_interval_ms=5 --set batch_delay_ms=5", 2, "nothing to search"),
     ],
 )
@@ -95,6 +101,57 @@ def test_the_printed_options_and_proposal_work_when_pasted(tune, p2pledger):
     finally:
         p2pledger("cluster", "down")
     assert {name: in_force[name]["value"] for name in recommended} == recommended
+
+
+@pytest.mark.slow
+def test_it_starts_from_the_values_in_force_and_its_proposal_applies_the_gain(tune, p2pledger):
+    def enact(*proposal):
+        for words in proposal, ("proposal", "vote", next(numbers), "yes", "--by", "CCDC", "-d", "ours"):
+            done = p2pledger(*words)
+            assert done.code == 0, done.talk
+        assert p2pledger("proposal", "show", words[2], "--wait", "-d", "ours").code == 0
+
+    numbers = iter((1, 2))
+    Path("links.toml").write_text("[network]\nlatency_ms = 7\n")
+    try:
+        p2pledger("cluster", "up", "-n", 1, "--no-explorer", "--detach", "-d", "ours", "--network", "links.toml")
+        enact("network", "proposal", "make", "--set", "block_interval_ms=9", "--by", "CCDC", "-d", "ours")
+        told = tune("--from", "ours", "--json").values
+        assert (told["gain"], told["defaults"]["parameters"]["block_interval_ms"]) == ("confirmed", 9)
+        assert told["note"].startswith("1 validator and")
+        assert all(words in told["note"] for words in ("links shaped", "the parameters in force in ours"))
+        enact(*shlex.split(told["proposal"])[1:])
+        assert told["recommended"].items() <= from_network("ours", 500, 150).start.items()
+    finally:
+        p2pledger("cluster", "down", "-d", "ours")
+    stopped = from_network("ours", 500, 150)
+    assert (stopped.start["block_interval_ms"], "later votes are not known" in stopped.origin) == (5, True)
+
+
+def test_a_founding_file_gives_the_parameters_and_the_names_for_the_links(tune, p2pledger):
+    names = "Alpha", "Beta", "CCDC"
+    for port, name in enumerate(names, 17_400):
+        p2pledger("node", "init", name, "-d", name, "--address", f"127.0.0.1:{port}", "--role", "bank")
+    cards = [f"{name}/card.toml" for name in names]
+    p2pledger("genesis", "draft", "founding.toml", *cards, "--name", "bonds", "--set", "view_timeout_ms=3000")
+    links = '[regions.tokyo]\nnodes = ["Beta"]\n[regions.london]\nnodes = ["Alpha", "CCDC"]\n'
+    links += '[[links]]\nbetween = ["Alpha", "CCDC"]\nlatency_ms = 33\n'
+    settings = from_network("founding.toml", 500, 150, network=links)
+    assert (settings.validators, settings.proposer, settings.directory) == (3, "Alpha", "")
+    assert (settings.start["view_timeout_ms"], settings.start["block_interval_ms"]) == (3_000, 20)
+    assert "voted_powers" not in settings.start
+    topology = Topology.parse(settings.network)
+    assert (topology.region_of("VENUE-A"), topology.shape("CSDC", "CCDC").latency_us) == ("tokyo", 33_000)
+    larger = Topology.parse(from_network("founding.toml", 500, 150, network=links, validators=6).network)
+    assert sorted(map(larger.region_of, validator_names(6))) == ["london"] * 4 + ["tokyo"] * 2
+    with pytest.raises(BadConfiguration, match="'Alfa', which is not a node"):
+        from_network("founding.toml", 500, 150, network=links.replace("Alpha", "Alfa"))
+
+
+def test_a_network_of_another_engine_is_refused(tune):
+    Path("genesis.bin").write_bytes(replace(Consortium.make(1, seed=1).genesis, engine="poa").encode())
+    done = tune("--from", "genesis.bin")
+    assert (done.code, "only a simplex network can be tuned" in done.talk) == (2, True)
 
 
 def processes_below(folder):

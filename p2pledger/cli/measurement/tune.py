@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from pathlib import Path
+from typing import Annotated, Any
 
 import typer
 
@@ -10,7 +11,6 @@ from p2pledger.cli.measurement.bench_options import (
     NetworkOption,
     OutOption,
     SeedOption,
-    ValidatorsOption,
     Watched,
     WorkloadOption,
     folder_of,
@@ -32,32 +32,51 @@ def tune(
     budget: Annotated[float, typer.Option("--budget", metavar="SECONDS", help="The time limit of the search.")] = 600.0,
     workload: WorkloadOption = "dvp",
     arrivals: Annotated[str, typer.Option("--arrivals", help="The arrival pattern: poisson or fixed.")] = "poisson",
-    validators: ValidatorsOption = 4,
+    validators: Annotated[
+        int | None,
+        typer.Option(
+            "--validators", "-n", min=1, max=40, help="Validator processes; by default 4, or those of --from."
+        ),
+    ] = None,
     network: NetworkOption = None,
     set_options: SetOption = None,
     by: Annotated[
-        str, typer.Option("--by", metavar="MEMBER", help="The proposer to name in the printed proposal.")
-    ] = "CCDC",
+        str,
+        typer.Option("--by", metavar="MEMBER", help="The proposer in the printed proposal; by default a validator."),
+    ] = "",
     seed: SeedOption = 1,
     out: OutOption = None,
     as_json: JsonOption = False,
+    start: Annotated[
+        Path | None,
+        typer.Option(
+            "--from",
+            metavar="PATH",
+            help="Start from this network's parameters: its directory, founding file, network file or genesis.",
+        ),
+    ] = None,
 ) -> None:
     """Search block size, block interval and batch delay for the lowest latency at a rate.
 
-    It runs local simplex clusters, confirms the winner against the defaults, names the bottleneck, and prints the
-    genesis options and the proposal that apply the result. --set fixes a parameter. Exit code 1 unless the objective
-    is met.
+    It runs local simplex clusters, confirms the winner against the starting point, names the bottleneck, and prints
+    the genesis options and the proposal that apply the result. --set fixes a parameter. Exit code 1 unless the
+    objective is met.
 
     \b
     Examples: p2pledger bench tune --rate 500 --objective 100
+              p2pledger bench tune --rate 500 --objective 800 --from p2pledger-cluster --network network.toml
               p2pledger bench tune --rate 2000 --objective 800 --network network.toml --set batch_delay_ms=50 --json
     """
     from p2pledger.lab.bench import tune as tuning
 
-    manifest, fixed = "" if network is None else read_network(network), read_overrides(set_options)
-    settings = tuning.Settings(
-        rate, objective, percentile, budget, workload, arrivals, validators, manifest, fixed, seed, by
-    )
+    given = {"validators": validators, "network": network and read_network(network), "proposer": by}
+    options: dict[str, Any] = {name: value for name, value in given.items() if value}
+    options |= {"percentile": percentile, "budget_s": budget, "workload": workload, "arrivals": arrivals}
+    options |= {"fixed": read_overrides(set_options), "seed": seed}
+    if start is None:
+        settings = tuning.Settings(rate, objective, **options)
+    else:
+        settings = tuning.from_network(start, rate, objective, **options)
     folder = folder_of("tune", out)
     try:
         with Watched() as watched:
@@ -70,7 +89,7 @@ def tune(
     summary = results.summary
     if not as_json:
         print(f"\n{summary['findings']}\n")
-        if summary["gain"] != "confirmed":
+        if summary["gain"] != "confirmed" and start is None:
             print("A network that has other values gets the measured ones as follows.")
         print(f"For a new network, add to 'network genesis draft' or 'cluster up':\n  {summary['genesis_options']}")
         if summary["proposal"]:

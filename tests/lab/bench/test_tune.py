@@ -121,7 +121,15 @@ def test_overloaded_defaults_are_left_by_way_of_throughput():
     assert (found["gain"], found["objective"], found["defaults"]["latency_ms"]) == ("confirmed", "met", "> 3000")
 
 
-@pytest.mark.parametrize("flaw", [growing, lambda *_: {"faults": ("supply is not conserved",)}])
+def losing(phase, plan):
+    return {"submitted": 1_000, "committed": 900, "rejected": {"busy": 100}}
+
+
+@pytest.mark.parametrize(
+    "flaw",
+    [growing, losing, lambda *_: {"faults": ("supply is not conserved",)}, lambda *_: {"committed_per_s": 250.0}],
+    ids=["growing", "losing", "incorrect", "slower"],
+)
 def test_a_fast_winner_with_a_flaw_is_not_recommended(flaw):
     surface = Surface(valley, change=lambda phase, plan: phase == "confirm" and not is_default(plan) and flaw(0, plan))
     assert tuned(surface)["recommended"] == DEFAULTS
@@ -225,3 +233,55 @@ def test_the_batch_delay_is_not_searched_where_it_has_no_effect():
     surface = Surface(valley)
     tuned(surface, validators=16, budget_s=2_000)
     assert len(values_of(surface, "batch_delay_ms")) == 1 < len(values_of(surface, "block_interval_ms"))
+
+
+POOR = {"max_transaction_bytes": 8_192, "max_batch_bytes": 16_384, "block_bytes": 16_384}
+POOR |= {"block_interval_ms": 20, "batch_delay_ms": 30, "block_work": 300_000}
+
+
+def needs_large_blocks(parameters):
+    return 400 if parameters["block_bytes"] > 100_000 else 60_000
+
+
+def carried_by_blocks(phase, plan):
+    return {"committed_per_s": min(500.0, plan.parameters["block_bytes"] / 200)}
+
+
+def test_from_a_networks_poor_parameters_a_gain_is_confirmed_and_only_the_change_is_proposed():
+    surface = Surface(needs_large_blocks, block_bytes=100_000, change=carried_by_blocks)
+    found = tuned(surface, objective_ms=600, start=POOR, directory="our node")
+    assert surface.runs[0][1].parameters == POOR
+    assert (found["gain"], found["objective"], found["defaults"]["latency_ms"]) == ("confirmed", "met", "> 3000")
+    assert found["proposal"].endswith("make --set block_bytes=262144 --by CCDC --directory 'our node'")
+    assert "--set max_batch_bytes=16384" in found["genesis_options"]
+    assert "block_work" not in found["genesis_options"]
+
+
+def test_time_is_kept_for_confirming_against_a_start_whose_runs_take_long():
+    class Draining(Surface):
+        def measure(self, phase, plan, within_s):
+            self.overhead_s = 65 if plan.parameters == POOR else 15
+            return super().measure(phase, plan, within_s)
+
+    found = tuned(Draining(needs_large_blocks, block_bytes=100_000, change=carried_by_blocks), start=POOR)
+    assert (found["gain"], found["defaults"]["committed_per_s"]) == ("confirmed", 81.9)
+
+
+def test_a_gain_in_throughput_is_confirmed_although_both_settings_are_overloaded():
+    found = tuned(Surface(lambda _: 60_000, block_bytes=10**9, change=carried_by_blocks), start=POOR)
+    assert (found["gain"], found["objective"]) == ("confirmed", "out_of_reach")
+    assert (found["defaults"]["committed_per_s"], found["winner"]["committed_per_s"]) == (81.9, 500)
+
+
+def test_a_network_without_a_gain_gets_no_proposal():
+    found = tuned(Surface(), start=POOR)
+    assert (found["gain"], found["proposal"]) == ("none", None)
+    assert found["findings"].startswith("Keep the network's parameters")
+
+
+def test_under_elastic_capacity_the_block_size_is_not_searched():
+    surface = Surface(valley, block_bytes=10**9)
+    found = tuned(surface, fixed={"elastic": 1})
+    assert values_of(surface, "block_bytes") == {DEFAULTS["block_bytes"]}
+    assert "--set elastic=1 --set block_work=500000" in found["proposal"]
+    assert "elastic" not in found["genesis_options"]

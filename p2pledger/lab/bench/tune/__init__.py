@@ -19,10 +19,11 @@ from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.tune.samples import rows_of
 from p2pledger.lab.bench.tune.schedule import Schedule
-from p2pledger.lab.bench.tune.settings import RESERVE_S, Settings, check
+from p2pledger.lab.bench.tune.settings import RESERVE_S, Settings, baseline_of, check
+from p2pledger.lab.bench.tune.start import from_network
 from p2pledger.lab.bench.tune.verdict import summary_of
 
-__all__ = ["Settings", "tune"]
+__all__ = ["Settings", "from_network", "tune"]
 
 _STOP_WITHIN_S: Final = RESERVE_S / 2
 _BUSY_SHARE: Final = 0.25
@@ -44,6 +45,10 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         f"{machine.cores} cores; links {'shaped' if settings.network else 'on loopback, not shaped'}; "
         f"latency is p{settings.percentile:g}"
     )
+    if settings.origin:
+        note += f"; started from {settings.origin}"
+        if progress is not None:
+            progress.say(f"starting from {settings.origin}")
     if (busy := busy_cores()) > _BUSY_SHARE * machine.cores:
         warning = f"other programs used {busy:.1f} of {machine.cores} cores at the start, which distorts the results"
         note += f"; {warning}"
@@ -63,7 +68,7 @@ def tune(settings: Settings, folder: Path | str, progress: Progress | None = Non
         watcher.report_run()
 
     if progress is not None:
-        progress.say(f"measuring the defaults: {schedule.defaults}")
+        progress.say(f"measuring {baseline_of(settings)}: {schedule.defaults}")
     try:
         schedule.run(measure, measured)
         results.finish(results.rows, summary_of(settings, schedule, machine))

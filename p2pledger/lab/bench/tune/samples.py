@@ -45,6 +45,16 @@ class Sample:
         return float(self.values["stages"].get(group_of(percentile), {}).get("send_ms", self.values["lag_p99_ms"]))
 
     @property
+    def committed_per_s(self) -> float:
+        """The throughput, but at least a hundredth of the rate, so that ratios of it exist."""
+        return max(float(self.values.get("committed_per_s", 0)), self.rate / 100)
+
+    @property
+    def failed_share(self) -> float:
+        """The share of the trades that were rejected, timed out or did not end."""
+        return float(1 - self.values.get("committed", 0) / max(1, self.values.get("submitted", 0)))
+
+    @property
     def cores_used(self) -> float:
         return costs_of(self.values)["cores_used"] or 0.0
 

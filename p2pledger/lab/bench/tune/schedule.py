@@ -58,7 +58,9 @@ class Schedule:
 
     @property
     def _runs_left(self) -> float:
-        return self._left_s / max(0.001, median_high(self._durations_s[-5:]))
+        """Half of the remaining runs have the first setting, which takes longer than others if it has a backlog."""
+        latest_s = max(0.001, median_high(self._durations_s[1:][-5:] or self._durations_s))
+        return self._left_s / max(latest_s, (latest_s + self._durations_s[0]) / 2)
 
     def run(self, measure: Measure, measured: Callable[[], None]) -> None:
         """Measure everything. An error of the first run is raised; later ones count against their settings."""
@@ -82,7 +84,8 @@ class Schedule:
         self.nominee = search.best
         if not samples:
             return
-        rivals = list(dict.fromkeys((self.defaults, self.nominee)))
+        has_time = self._runs_left > 2 * MIN_PAIRS - 1
+        rivals = list(dict.fromkeys((self.defaults, self.nominee if has_time else self.defaults)))
         # The number of pairs is fixed beforehand: stopping once the nominee is ahead would confirm luck.
         for pair in range(max(MIN_PAIRS, min(_MAX_PAIRS, int(self._runs_left / len(rivals)) - self._curve_rates()))):
             for point in rivals[:: -1 if pair % 2 else 1]:
@@ -97,6 +100,8 @@ class Schedule:
 
     def _reserved_runs(self) -> int:
         """Return the number of runs that the search must leave time for."""
+        if len(self.samples) == 1:  # A poor start is slow, and says little about the time of other settings.
+            return MIN_PAIRS + 1
         if len(self.samples) < MIN_SEARCH_RUNS:
             return 2 * MIN_PAIRS
         pairs = min(_MAX_PAIRS, max(MIN_PAIRS, int(len(self.samples) + self._runs_left) // 6))
@@ -109,7 +114,10 @@ class Schedule:
         if left_s <= plan.seconds:
             return None
         # One setting that hangs must not use up the time of all others.
-        within_s = min(left_s, 3 * median_high(self._durations_s) + plan.limit_s) if self.samples else left_s
+        within_s = left_s
+        if self.samples:
+            usual_s = self._durations_s[0] if point == self.defaults else 0.0
+            within_s = min(left_s, 3 * max(usual_s, median_high(self._durations_s)) + plan.limit_s)
         is_correct = True
         try:
             values = measure(phase, plan, within_s)

@@ -3,7 +3,8 @@
 One parameter changes at a time. A coarse scan comes first, because latency is flat over wide ranges (an interval that
 is shorter than a block takes changes nothing), where a local search would stop. Then each parameter is doubled and
 halved until nothing improves. A setting takes the lead only if it is still ahead after it and the leader have had two
-runs each. Values that cannot matter cost no run: block sizes that no block reached, and waits far above the latency.
+runs each, or at once if it halves the latency. Values that cannot matter cost no run: block sizes that no block
+reached, and waits far above the latency.
 
 The best of many noisy runs is biased in its favour. So the search only nominates, and new runs decide (``verdict.py``).
 """
@@ -16,11 +17,10 @@ from statistics import geometric_mean
 from typing import Final
 
 from p2pledger.engine.node.voting import MANY_VALIDATORS
+from p2pledger.lab.bench.significance import TOLERANCE
 from p2pledger.lab.bench.tune.samples import Sample, latency_ms
-from p2pledger.lab.bench.tune.settings import Point, Settings, defaults_of, is_votable
+from p2pledger.lab.bench.tune.settings import Point, Settings, defaults_of, is_votable, searched
 
-MIN_GAIN: Final = 0.05
-"""The share of the latency that a change of parameters must save."""
 _WAITS_MS: Final = (1, 4, 16, 64, 250, 1_000)
 _SIZE_FACTORS: Final = (4, 16, 1 / 4, 1 / 16, 1 / 64)
 
@@ -45,12 +45,11 @@ class Search:
             yield from self._sweep(lambda name, value: [2 * value, value // 2])
 
     def _sweep(self, values: Callable[[str, int], list[int]]) -> Iterator[Point]:
-        for name in Point._fields:
-            if name not in self._settings.fixed:
-                for value in values(name, getattr(self.best, name)):
-                    point = self.best._replace(**{name: value})
-                    if not self._runs(point) and self._matters(name, value) and is_votable(self._settings, point, name):
-                        yield from self._challenge(point)
+        for name in searched(self._settings):
+            for value in values(name, getattr(self.best, name)):
+                point = self.best._replace(**{name: value})
+                if not self._runs(point) and self._matters(name, value) and is_votable(self._settings, point, name):
+                    yield from self._challenge(point)
 
     def _coarse(self, name: str, value: int) -> list[int]:
         if name == "block_bytes":
@@ -74,9 +73,9 @@ class Search:
         leader = self.best
         yield point
         for again in (point, leader, None):
-            is_ahead = self._score(point) < (1 - MIN_GAIN) * self._score(leader)
-            self.best = point if is_ahead else leader
-            if is_ahead and again is not None and len(self._runs(again)) < 2:
+            gain = self._score(leader) / self._score(point)
+            self.best = point if gain > 1 + TOLERANCE else leader
+            if 1 + TOLERANCE < gain < 2 and again is not None and len(self._runs(again)) < 2:
                 yield again
 
     def _runs(self, point: Point) -> list[Sample]:
@@ -90,4 +89,4 @@ class Search:
         found_ms = max(0.001, latency_ms(sample.latencies, self._settings.percentile))
         if found_ms < sample.latencies.limit_us / 1000:
             return found_ms
-        return found_ms * max(1.0, sample.rate / max(float(sample.values.get("committed_per_s", 0)), sample.rate / 100))
+        return found_ms * max(1.0, sample.rate / sample.committed_per_s)

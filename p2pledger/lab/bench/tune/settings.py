@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.parameters_in_force import objection_to_vote
 from p2pledger.lab.bench.settlement_run import Plan
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.lab.bench.significance import MIN_RUNS
+from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
 from p2pledger.primitives.errors import InvalidInput
 
 MIN_SEARCH_RUNS: Final = 3
-MIN_PAIRS: Final = 3
-"""Of equally good settings, one wins all comparisons of three runs against three once in twenty times."""
+MIN_PAIRS: Final = MIN_RUNS
 RESERVE_S: Final = 5.0
 """The end of the budget, which is kept for stopping a cluster and writing the report."""
 _MIN_RUNS: Final = MIN_SEARCH_RUNS + 2 * MIN_PAIRS + 2
@@ -40,6 +40,8 @@ class Settings:
 
     ``network`` is the text of a network manifest, ``arrivals`` is poisson or fixed, ``fixed`` holds the parameters
     that every run has and the search leaves alone, and ``proposer`` is the member named in the printed proposal.
+    ``start`` holds the parameters from which the search begins, in place of a local cluster's. ``from_network`` fills
+    it, with its ``origin`` in words and the ``directory`` for the proposal.
     """
 
     rate: float
@@ -53,6 +55,9 @@ class Settings:
     fixed: dict[str, int] = field(default_factory=dict)
     seed: int = 1
     proposer: str = "CCDC"
+    start: dict[str, int] = field(default_factory=dict)
+    origin: str = ""
+    directory: str = ""
 
 
 def check(settings: Settings) -> None:
@@ -66,7 +71,7 @@ def check(settings: Settings) -> None:
         )
     if settings.arrivals not in ("poisson", "fixed"):
         raise InvalidInput(f"arrivals must be poisson or fixed, not {settings.arrivals!r}", code="usage")
-    if settings.fixed.keys() >= set(Point._fields):
+    if not searched(settings):
         raise InvalidInput(
             "all three parameters are fixed, so there is nothing to search",
             hint="Measure one setting with: p2pledger bench finality --set NAME=VALUE",
@@ -85,8 +90,19 @@ def check(settings: Settings) -> None:
     plan_of(settings, defaults_of(settings), settings.rate, settings.seed).check()
 
 
+def searched(settings: Settings) -> list[str]:
+    """Return the parameters that the search may change. Under elastic capacity, the validators set the block size."""
+    held = {*settings.fixed, *(["block_bytes"] if (settings.start | settings.fixed).get("elastic") else [])}
+    return [name for name in Point._fields if name not in held]
+
+
+def baseline_of(settings: Settings) -> str:
+    """Return what the output calls the setting from which the search begins."""
+    return "the network's parameters" if settings.start else "the defaults"
+
+
 def defaults_of(settings: Settings) -> Point:
-    """Return the values of a local cluster, with the fixed parameters applied."""
+    """Return the values of the start, or else of a local cluster, with the fixed parameters applied."""
     parameters = _shortest(settings).cluster_parameters()
     return Point(*(getattr(parameters, name) for name in Point._fields))
 
@@ -97,7 +113,7 @@ def parameters_at(settings: Settings, point: Point) -> Parameters:
 
 def is_votable(settings: Settings, point: Point, name: str) -> bool:
     """Return whether a vote may give the parameter the value that it has at this point."""
-    return not objection_to_vote(parameters_at(settings, point), name)
+    return name in VOTED_ONLY or not objection_to_vote(parameters_at(settings, point), name)
 
 
 def plan_of(settings: Settings, point: Point, rate: float, seed: int) -> Plan:
@@ -111,7 +127,7 @@ def plan_of(settings: Settings, point: Point, rate: float, seed: int) -> Plan:
         seconds=round(shortest.seconds + spare_s, 2),
         warmup_s=round(shortest.warmup_s + spare_s / 6, 2),
         seed=seed,
-        parameters={**settings.fixed, **point._asdict()},
+        parameters=shortest.parameters | point._asdict(),
     )
 
 
@@ -130,7 +146,7 @@ def _shortest(settings: Settings) -> Plan:
         network=settings.network,
         trace=True,
         stages=True,
-        parameters=dict(settings.fixed),
+        parameters=settings.start | settings.fixed,
     )
 
 
