@@ -17,8 +17,8 @@ LEDGER = {
 }
 CLUSTER = {
     "p2pledger.cluster.local:Cluster":
-        "ps log_path kill stop restart advance fast_forward snapshot restore cut delay bandwidth skew pause "
-        "heal address open_ledger",
+        "ps log_path add kill stop restart logs follow_logs advance fast_forward snapshot restore cut delay "
+        "loss bandwidth skew pause heal address open_ledger",
 }
 LINKED_LEDGERS = {
     "p2pledger.services.relay.linked:LinkedLedgers":
@@ -178,15 +178,19 @@ if TYPE_CHECKING:
         def __init__(self, *arguments: Any, **named: Any) -> None: ...
         ps = _calls(Cluster.ps)
         log_path = _calls(Cluster.log_path)
+        add = _waits(Cluster.add)
         kill = _waits(Cluster.kill)
         stop = _waits(Cluster.stop)
         restart = _waits(Cluster.restart)
+        logs = _waits(Cluster.logs)
+        follow_logs = _waits(Cluster.follow_logs)
         advance = _calls(Cluster.advance)
         fast_forward = _waits(Cluster.fast_forward)
         snapshot = _waits(Cluster.snapshot)
         restore = _waits(Cluster.restore)
         cut = _calls(Cluster.cut)
         delay = _calls(Cluster.delay)
+        loss = _calls(Cluster.loss)
         bandwidth = _calls(Cluster.bandwidth)
         skew = _calls(Cluster.skew)
         pause = _calls(Cluster.pause)
@@ -199,15 +203,19 @@ if TYPE_CHECKING:
         def __init__(self, *arguments: Any, **named: Any) -> None: ...
         ps = _awaits_call(Cluster.ps)
         log_path = _awaits_call(Cluster.log_path)
+        add = _awaits(Cluster.add)
         kill = _awaits(Cluster.kill)
         stop = _awaits(Cluster.stop)
         restart = _awaits(Cluster.restart)
+        logs = _awaits(Cluster.logs)
+        follow_logs = _awaits(Cluster.follow_logs)
         advance = _awaits_call(Cluster.advance)
         fast_forward = _awaits(Cluster.fast_forward)
         snapshot = _awaits(Cluster.snapshot)
         restore = _awaits(Cluster.restore)
         cut = _awaits_call(Cluster.cut)
         delay = _awaits_call(Cluster.delay)
+        loss = _awaits_call(Cluster.loss)
         bandwidth = _awaits_call(Cluster.bandwidth)
         skew = _awaits_call(Cluster.skew)
         pause = _awaits_call(Cluster.pause)

@@ -41,6 +41,8 @@ def _moved(name: str, summary: str, target: str, was: str = "") -> Entry:
 _CLUSTER: Final = _group(
     "cluster",
     "Run a development network on this machine.",
+    Entry("add", "Add a validator or an observer to a running cluster.", "operating.adding:add"),
+    Entry("logs", "Show the nodes' logs, merged in time order.", "operating.logs:logs"),
     Entry("snapshot", "Save a running cluster under a name.", "operating.snapshots:snapshot"),
     Entry("restore", "Reset a cluster to a snapshot.", "operating.snapshots:restore"),
     Entry("index", "Show the height and size of the history index.", "holdings.follow:index"),

@@ -12,12 +12,26 @@ from typing import Final, TypeVar
 
 import trio
 
+from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import load_node_key
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.nodes import Nodes
-from p2pledger.cluster.snapshots import Snapshot, World, prepare, put_back, refuse_name, take, unnamed, world_of
+from p2pledger.cluster.seats import refuse_external
+from p2pledger.cluster.snapshots import (
+    Snapshot,
+    World,
+    folder_of,
+    nodes_to_restore,
+    prepare,
+    put_back,
+    refuse_name,
+    take,
+    unnamed,
+    world_of,
+)
 from p2pledger.engine.server.running import Standing
+from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["Worlds"]
@@ -44,19 +58,22 @@ class Worlds:
     async def keep(self, name: str) -> Snapshot:
         """See ``Cluster.snapshot``."""
         nodes, directory = self._nodes, self._nodes.directory
-        self._refuse_absent()
         with trio.CancelScope(shield=True):
             async with nodes.changing:
+                self._refuse_absent("a snapshot cannot hold all validators")
                 if name:
                     refuse_name(directory, name)
                 else:
                     name = unnamed(directory)
+                observers: list[Node] = []
                 try:
                     standing = await self._close_at_rest()
+                    observers = [node for node in nodes if node.is_running and not node.is_closed]
+                    await _of_all(observers, _close)
                     world = World(standing.height, standing.block, nodes.ahead_ms, nodes.faults)
                     taken = await trio.to_thread.run_sync(take, directory, nodes.names, name, world)
                 finally:
-                    await self._open([node for node in nodes if node.is_closed])
+                    await self._open([node for node in nodes if node.is_closed or node in observers])
         self._common_heights[name] = taken.height
         return taken
 
@@ -64,52 +81,80 @@ class Worlds:
         """See ``Cluster.restore``."""
         nodes, directory = self._nodes, self._nodes.directory
         found, world = world_of(directory, name)
-        self._refuse_absent()
         with trio.CancelScope(shield=True):
             async with nodes.changing:
-                if await self._is_now(world):  # Whoever only looked has changed nothing.
+                self._refuse_absent("a restore cannot reset all validators")
+                await self._refuse_external_nodes()
+                added = added_nodes(folder_of(directory, name))
+                if added == nodes.added and await self._is_now(world):  # Whoever only looked has changed nothing.
                     await self._tell_clients(name)
                     return found
-                await trio.to_thread.run_sync(prepare, directory, nodes.names, name)
+                names = await trio.to_thread.run_sync(nodes_to_restore, directory, name, nodes.consortium.genesis)
+                await trio.to_thread.run_sync(prepare, directory, names, name)
                 await _of_all(nodes, _close)
+                await _of_all((node for node in nodes if added.get(node.name) != nodes.added.get(node.name)), Node.stop)
                 try:
-                    await trio.to_thread.run_sync(put_back, directory, nodes.names, name)
+                    await trio.to_thread.run_sync(put_back, directory, names, name)
                 except P2PLedgerError:
                     await self._open(nodes)
                     raise
+                nodes.gather_added()
                 await self._tell_clients(name)
                 nodes.ahead_ms, nodes.faults = world.ahead_ms, world.faults
                 await self._open(nodes)
         return found
 
-    def _refuse_absent(self) -> None:
-        """BadConfiguration unless all validators are nodes of this directory: one that stayed behind would hold blocks
-        that the others no longer know."""
-        for seat in self._nodes.consortium.genesis.validators:
-            load_node_key(self._nodes.directory, seat)
+    def _refuse_absent(self, what: str) -> None:
+        """Raise unless all validators are nodes of this directory: one that stayed behind would hold blocks that the
+        others no longer know."""
+        nodes = self._nodes
+        if nodes.adding.locked():
+            raise InvalidInput("a node is being added", hint="Try again when that has ended", code="busy")
+        for node in nodes:
+            load_node_key(nodes.directory, Validator(node.key, name=node.name))
+        refuse_external(nodes.external(), what)
+
+    async def _refuse_external_nodes(self) -> None:
+        """Even an observer would hand the undone blocks back to the validators, with their certificates."""
+        connected: dict[bytes, str] = {}
+
+        async def ask(node: Node) -> None:
+            with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
+                connected.update(await node.sessions())
+
+        await _of_all((node for node in self._nodes if node.is_ready), ask)
+        if external := connected.keys() - {node.key for node in self._nodes}:
+            raise InvalidInput(
+                "a restore cannot reset all nodes",
+                why=f"the cluster does not run these nodes: {', '.join(sorted(connected[key] for key in external))}",
+                hint="Stop them, and delete their blocks before they run again",
+                code="external_node",
+            )
 
     async def _is_now(self, world: World) -> bool:
         nodes = self._nodes
-        if (nodes.ahead_ms, nodes.faults) != (world.ahead_ms, world.faults) or not all(map(_runs, nodes)):
+        if (nodes.ahead_ms, nodes.faults) != (world.ahead_ms, world.faults) or not all(node.is_ready for node in nodes):
             return False
         with suppress(NodeFailed):
             return _one_of(await _of_all(nodes, Node.standing)) == Standing(world.height, world.block, at_rest=True)
         return False
 
     async def _close_at_rest(self) -> Standing:
-        """Closes all nodes at one final height, with nothing on its way.
+        """Closes all validators at one final height, with nothing on its way.
 
         An engine that makes blocks all the time never rests: its nodes are closed together, and the lowest one counts.
+        A node without a seat may be behind or down, since it has cast no votes that others could contradict.
         """
-        nodes = self._nodes
-        for node in nodes:
-            if not _runs(node):
+        seats = self._nodes.validators()
+        nodes = [node for node in self._nodes if seats.signer_of(node.key) is not None]
+        for node in self._nodes:
+            if (node.is_paused and node.is_running) or (node in nodes and not node.is_ready):
                 raise InvalidInput(
                     f"{node.name} is {node.describe().state}: all nodes have to stand at one height",
                     hint=f"First: p2pledger cluster restart {node.name}",
                     code="node_down",
                 )
-        rests = nodes.consortium.genesis.engine == "simplex"
+        rests = self._nodes.consortium.genesis.engine == "simplex"
         with trio.move_on_after(_REST_S):
             while True:
                 if rests and _one_of(await _of_all(nodes, Node.standing)) is None:
@@ -118,7 +163,7 @@ class Worlds:
                 standings = await _of_all(nodes, Node.close)
                 if not rests or _one_of(standings):
                     return min(standings, key=lambda standing: standing.height)
-                await nodes.start(nodes.names)  # A transaction came in between.
+                await self._nodes.start([node.name for node in nodes])  # A transaction came in between.
         raise P2PLedgerError(
             f"the nodes did not come to rest within {_REST_S:g} s",
             why="transactions keep coming, or the network is cut",
@@ -136,14 +181,11 @@ class Worlds:
         """Starts nodes that are closed, or gone. Clients come back when they want something: there may be many."""
         for client in self._clients:
             client.rest()
-        names, gone = [node.name for node in nodes], [node for node in nodes if not node.is_closed]
-        await self._nodes.start(names)
-        for node in gone:
-            self._follow(node)
-
-
-def _runs(node: Node) -> bool:
-    return node.state == "running" and node.is_running and not node.is_paused
+        was_closed = {node: node.is_closed for node in nodes}
+        await self._nodes.start([node.name for node in was_closed])
+        for node, is_followed in was_closed.items():
+            if not is_followed or node.state == "starting":
+                self._follow(node)
 
 
 def _one_of(standings: Sequence[Standing]) -> Standing | None:
@@ -153,7 +195,7 @@ def _one_of(standings: Sequence[Standing]) -> Standing | None:
 
 async def _close(node: Node) -> None:
     """Whatever it does; what it has not stored yet may be lost."""
-    if _runs(node):
+    if node.is_ready:
         with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
             await node.close()
     if not node.is_closed:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Self
 
@@ -12,6 +12,7 @@ __all__ = ["Faults"]
 
 _LONGEST_DELAY_MS = 60_000.0
 _WIDEST_SKEW_MS = 86_400_000.0
+_MAX_LOSS_PERCENT = 50.0
 
 
 @dataclass(slots=True)
@@ -25,6 +26,8 @@ class Faults:
     bandwidths_mbit: dict[str, float] = field(default_factory=dict)
     """The uplink of a node; 0 without a bound."""
     skews_ms: dict[str, float] = field(default_factory=dict)
+    losses_percent: dict[frozenset[str], float] = field(default_factory=dict)
+    """Two nodes, or one for all its links -> the packets that are lost in each direction."""
 
     def cut(self, groups: Sequence[Sequence[str]], nodes: Sequence[str]) -> None:
         """Cut the network. One group alone is cut off from all others. InvalidInput if a node stands in two."""
@@ -42,6 +45,16 @@ class Faults:
             raise InvalidInput(f"there is no link between {one} and itself", code="usage")
         _within(delay_ms, 0.0, _LONGEST_DELAY_MS, "a delay", "ms")
         self.delays_ms[frozenset((one, other))] = delay_ms
+
+    def loss(self, name: str, loss_percent: float, to: str = "") -> None:
+        """Lose packets on all links of a node, or on the one ``to`` another; 0 ends that. InvalidInput."""
+        if name == to:
+            raise InvalidInput(f"there is no link between {name} and itself", code="usage")
+        _within(loss_percent, 0.0, _MAX_LOSS_PERCENT, "a loss", "%")
+        ends = frozenset((name, to or name))
+        self.losses_percent[ends] = loss_percent
+        if not loss_percent:
+            del self.losses_percent[ends]
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
         """The uplink of a node in the place of what the manifest says. InvalidInput."""
@@ -67,10 +80,21 @@ class Faults:
                 found[other] = delay_ms
         return found
 
+    def losses_from(self, name: str, nodes: Iterable[str]) -> dict[str, float]:
+        """Other node -> the share of packets that are lost on the way there. Losses on one link are independent."""
+        found: dict[str, float] = {}
+        for other in set(nodes) - {name}:
+            for ends, loss_percent in self.losses_percent.items():
+                if ends <= {name, other}:
+                    before = found.get(other, 0.0)
+                    found[other] = before + (1.0 - before) * loss_percent / 100
+        return found
+
     def as_json(self) -> dict[str, Any]:
         """For a file."""
         delays_ms = [[*sorted(pair), delay_ms] for pair, delay_ms in self.delays_ms.items()]
-        return {**asdict(self), "delays_ms": delays_ms}
+        losses_percent = [[sorted(ends), loss_percent] for ends, loss_percent in self.losses_percent.items()]
+        return {**asdict(self), "delays_ms": delays_ms, "losses_percent": losses_percent}
 
     @classmethod
     def of_json(cls, values: Mapping[str, Any]) -> Self:
@@ -80,6 +104,7 @@ class Faults:
             {frozenset((str(one), str(other))): float(delay_ms) for one, other, delay_ms in values["delays_ms"]},
             {str(name): float(rate_mbit) for name, rate_mbit in values["bandwidths_mbit"].items()},
             {str(name): float(skew_ms) for name, skew_ms in values["skews_ms"].items()},
+            {frozenset(map(str, ends)): float(percent) for ends, percent in values.get("losses_percent", ())},
         )
 
     def sentences(self) -> Iterator[str]:
@@ -89,6 +114,8 @@ class Faults:
         for pair, delay_ms in self.delays_ms.items():
             if delay_ms:
                 yield f"delay {' '.join(sorted(pair))} {delay_ms:g} ms more"
+        for ends, loss_percent in self.losses_percent.items():
+            yield f"loss {' '.join(sorted(ends))} {loss_percent:g} %"
         for name, bandwidth_mbit in self.bandwidths_mbit.items():
             yield (
                 f"bandwidth {name} {bandwidth_mbit:g} Mbit/s" if bandwidth_mbit else f"bandwidth {name} without a bound"

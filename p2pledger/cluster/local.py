@@ -6,7 +6,8 @@ Starting: the directory is locked, the genesis and the keys are made (or read ag
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import replace
 from datetime import date, timedelta
@@ -16,17 +17,21 @@ from typing import Self
 
 import trio
 
+from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import BROKERS, NETWORK_NAME, Consortium, MemberPlan
 from p2pledger.client.access.development import finality_s
 from p2pledger.client.access.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
+from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
 from p2pledger.client.api.ledger import Ledger, all_names
 from p2pledger.client.api.signing import policy_keys
+from p2pledger.cluster.adding import Addition
 from p2pledger.cluster.checkpoints import Worlds
-from p2pledger.cluster.clocks import target_ms, wait_for_ledger
+from p2pledger.cluster.clocks import wait_for_ledger
 from p2pledger.cluster.faults import Faults
+from p2pledger.cluster.logs import POLL_S, LogEntry, LogFilter, MergedLog
 from p2pledger.cluster.node import Node
 from p2pledger.cluster.nodes import HOST, Nodes
 from p2pledger.cluster.opening import (
@@ -44,6 +49,7 @@ from p2pledger.cluster.snapshots import (
     remove_unnamed,
 )
 from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.cluster.times import start_ms, target_ms
 from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_text
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.rpc.staleness import allow_stale
@@ -85,6 +91,7 @@ class Cluster:
     ``index``: the node that keeps the history index. True means the first, False none, and None the stored setting.
     ``overrides``: genesis parameters by name, such as ``{"block_interval_ms": 40}``.
     ``name``: the name of a new network in its genesis.
+    ``start``: the date (00:00 UTC) or time at which a new ledger's clocks start, in the past or the future.
 
     Raises InvalidInput ``directory_in_use``, or NodeFailed if fewer nodes than a quorum start.
     """
@@ -110,7 +117,9 @@ class Cluster:
         index: bool | str | None = None,
         overrides: Mapping[str, int] | None = None,
         name: str = NETWORK_NAME,
+        start: str | date | None = None,
     ) -> None:
+        self._start_ms = None if start is None else start_ms(start)
         self._name = name
         self._validators = validators
         self._seed = seed
@@ -166,7 +175,7 @@ class Cluster:
         fresh = not is_cluster(self.directory)
         network = self._asked_network()
         if fresh:
-            self.consortium = Consortium.make(
+            consortium = Consortium.make(
                 self._validators or 4,
                 seed=self._seed,
                 brokers=self._brokers,
@@ -177,14 +186,16 @@ class Cluster:
                 name=self._name,
                 rules=NEWEST_RULES if self._rules is None else self._rules,
                 overrides=self._overrides,
+                time_ms=self._start_ms,
             )
-            self._check_network(network)
-            self.consortium.save(self.directory)
+            self._check_network(network, consortium)
+            consortium.save(self.directory)
         else:
-            self.consortium = Consortium.load(self.directory, seed=None if before is None else before.seed)
+            await trio.to_thread.run_sync(finish, self.directory, list(stored_nodes(self.directory)))
+            consortium = Consortium.load(self.directory, seed=None if before is None else before.seed)
             refuse_conflict(
                 self.directory,
-                self.consortium,
+                consortium,
                 validators=self._validators,
                 members=self._members,
                 profile=self._profile,
@@ -192,23 +203,32 @@ class Cluster:
                 rules=self._rules,
                 seed=self._seed,
                 overrides=self._overrides,
+                start_ms=self._start_ms,
             )
-            self._check_network(network)
-        self._nodes.gather(self.directory, self.consortium)
-        self._worlds = Worlds(
-            self._nodes, self._clients, lambda node: self._nursery.start_soon(self._nodes.follow, node)
-        )
-        await trio.to_thread.run_sync(finish, self.directory, self.nodes)
+            self._check_network(network, consortium)
+        self._nodes.ahead_ms = 0 if before is None or fresh else before.ahead_ms
+        # No clock may be behind the genesis, even if the state of the last run was lost.
+        genesis_ahead_ms = consortium.genesis.time_ms - time.time_ns() // 1_000_000
+        if (fresh and self._start_ms is not None) or genesis_ahead_ms > self._nodes.ahead_ms:
+            self._nodes.ahead_ms = genesis_ahead_ms
+        self._nodes.gather(self.directory, consortium)
+        for state in before.nodes if before is not None else ():
+            if state.name in self.nodes:
+                self.node(state.name).port = state.port
+        self._worlds = Worlds(self._nodes, self._clients, self._follow)
         remove_unnamed(self.directory)
         self._lay_network(network)
-        ahead_ms = await trio.to_thread.run_sync(ledger_ahead_ms, [node.directory for node in self._nodes])
-        self._nodes.ahead_ms = max(ahead_ms, 0 if before is None or fresh else before.ahead_ms)
+        stores = [node.directory for node in self._nodes]
+        self._nodes.ahead_ms = await trio.to_thread.run_sync(ledger_ahead_ms, stores, self._nodes.ahead_ms)
         await self._nodes.start(self.nodes)
         if fresh and self._opening:
             await self._open_new()
         self._nodes.is_up = True
         for node in self._nodes:
-            self._nursery.start_soon(self._nodes.follow, node)
+            self._follow(node)
+
+    def _follow(self, node: Node) -> None:
+        self._nursery.start_soon(self._nodes.follow, node)
 
     def _asked_network(self) -> str | None:
         """The text of the manifest that is asked for, "" for none; None if nothing is said. BadConfiguration."""
@@ -218,20 +238,19 @@ class Cluster:
         Topology.parse(text, where=str(self._network))
         return text
 
-    def _check_network(self, text: str | None) -> None:
+    def _check_network(self, text: str | None, consortium: Consortium) -> None:
         if text:
-            Topology.parse(text, where=str(self._network)).check_names(self.consortium.validators)
+            names = [*consortium.validators, *added_nodes(self.directory)]
+            Topology.parse(text, where=str(self._network)).check_names(names)
 
     def _lay_network(self, asked: str | None) -> None:
-        """Keep the manifest that is asked for, and give each node a copy of the one that is kept. BadConfiguration."""
+        """Keep the manifest that is asked for. Each node gets a copy when it starts."""
         kept = self.directory / NETWORK_FILE
         if asked:
             write_durably(kept, asked.encode())
         elif asked is not None:
             kept.unlink(missing_ok=True)
         self._nodes.is_shaped = kept.exists()
-        for node in self._nodes if self._nodes.is_shaped else ():
-            write_durably(node.directory / NETWORK_FILE, kept.read_bytes())
 
     async def _open_new(self) -> None:
         """Gives a new ledger its sample assets. If nodes end meanwhile, the last error of one of them says why.
@@ -308,12 +327,17 @@ class Cluster:
     # --- nodes ------------------------------------------------------------------------------------------------------
 
     @property
+    def consortium(self) -> Consortium:
+        """The genesis, and the keys of the members and nodes."""
+        return self._nodes.consortium
+
+    @property
     def genesis(self) -> Genesis:
         return self.consortium.genesis
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes."""
+        """The names of the nodes: the founders, then the added ones."""
         return self._nodes.names
 
     def ps(self) -> tuple[NodeState, ...]:
@@ -326,6 +350,32 @@ class Cluster:
 
     def log_path(self, name: str) -> Path:
         return self.node(name).log
+
+    async def add(
+        self,
+        name: str,
+        *,
+        observer: bool = False,
+        roles: Sequence[str] = (),
+        timeout_s: float = 300.0,
+        on_progress: Callable[[str], object] | None = None,
+    ) -> NodeState:
+        """Add a validator or a read-only observer by vote, and wait until it has caught up and a validator votes.
+
+        The vote also admits a member of this name, unless there is one. It has the ``roles`` (by default venue), and
+        its key is in ``keys/``. A seat begins two epochs after its vote, so ``overrides={"epoch_blocks": 20}`` shortens
+        the wait. ``on_progress`` gets a sentence for each step.
+
+        After an error or a cancellation the network goes on, and the same call continues the addition. Without
+        ``observer``, it also makes a validator of an added observer. Raises InvalidInput (``name_taken``,
+        ``wrong_engine``, ``no_quorum`` and others), P2PLedgerError ``proposal_pending``, or TimedOut.
+        """
+
+        def connect(node: str) -> AbstractAsyncContextManager[Client]:
+            return self.connect(node=node, oversees=True)
+
+        await Addition(self._nodes, connect, self._follow, name, observer, roles, on_progress).run(timeout_s)
+        return next(node for node in self.ps() if node.name == name)
 
     async def kill(self, name: str) -> None:
         """Kill a node with SIGKILL, so that it writes nothing more. A pending ``restart`` fails at once."""
@@ -350,16 +400,57 @@ class Cluster:
             node = self.node(name)
             await node.stop()
             await self._nodes.start([name])
-            self._nursery.start_soon(self._nodes.follow, node)
+            self._follow(node)
             return self._nodes.waits_for(node) if node.state == "starting" else ""
+
+    # --- logs -------------------------------------------------------------------------------------------------------
+
+    async def logs(
+        self,
+        *nodes: str,
+        lines: int | None = 1_000,
+        level: str = "debug",
+        events: Collection[str] = (),
+        text: str = "",
+        since: str | timedelta | date = "",
+    ) -> list[LogEntry]:
+        """Return the last ``lines`` log entries of these nodes, or of all nodes, in time order. None returns all.
+
+        An entry must have at least the ``level``, be one of the ``events``, and contain the ``text`` in any case.
+        ``since`` is an age such as ``5m``, or a date or time on the machine's clock.
+        """
+        with MergedLog(self.directory, nodes, LogFilter.of(level, events, text, since)) as log:
+            return await trio.to_thread.run_sync(lambda: list(log.read(lines)))
+
+    async def follow_logs(
+        self,
+        on_entry: Callable[[LogEntry], object],
+        *nodes: str,
+        lines: int | None = 0,
+        level: str = "debug",
+        events: Collection[str] = (),
+        text: str = "",
+        since: str | timedelta | date = "",
+    ) -> LogEntry:
+        """Pass the entries of ``logs`` and then each new one to ``on_entry``. Return the first for which it is True."""
+        with MergedLog(self.directory, nodes, LogFilter.of(level, events, text, since)) as log:
+            entries = await trio.to_thread.run_sync(log.read, lines)
+            while True:
+                for entry in entries:
+                    if on_entry(entry) is True:
+                        return entry
+                    await trio.lowlevel.checkpoint()
+                await trio.sleep(POLL_S)
+                entries = log.read_new()
 
     # --- time -------------------------------------------------------------------------------------------------------
 
     def advance(self, by: timedelta) -> None:
-        """Set the clocks of all nodes further ahead. ``restore`` takes it back. InvalidInput for a step back.
+        """Set the clocks of all nodes further ahead. ``restore`` takes it back.
 
         The scheduled tasks of the skipped period run at their due times, before any new transaction. The period counts
-        as an outage without a quorum, beyond 500 blocks, and with engines other than simplex.
+        as an outage without a quorum, beyond 500 blocks, and with engines other than simplex. Raises InvalidInput
+        ``bad_time`` for a step back, or ``external_validator`` if the cluster does not run all validators.
         """
         if by < timedelta(0):
             raise InvalidInput(f"time cannot go back by {-by}", hint="Go back to a snapshot", code="bad_time")
@@ -369,8 +460,8 @@ class Cluster:
         """``advance`` by a duration or to a time, and wait until the tasks that fell due have run.
 
         ``when`` is a timedelta, a datetime with a time zone, a date (00:00 UTC), or a text: ``1d12h``, ``2027-03-02``,
-        ``2027-03-02T17:00+08:00``. Returns the new time in Unix milliseconds. Raises InvalidInput ``bad_time`` or
-        ``no_quorum`` before the clocks move, and TimedOut after.
+        ``2027-03-02T17:00+08:00``. Returns the new time in Unix milliseconds. Raises InvalidInput ``bad_time``,
+        ``no_quorum`` or ``external_validator`` before the clocks move, and TimedOut after.
         """
         now_ms, nodes = self._nodes.now_ms(), self._nodes.in_quorum()
         time_ms = target_ms(when, now_ms)
@@ -395,8 +486,8 @@ class Cluster:
             await cluster.restore(opened)  # between two tests
 
         The nodes pause briefly at one final height. A snapshot with a ``name`` stays in the directory; others are
-        deleted with the cluster. Raises InvalidInput if a node is down or the name is taken, and P2PLedgerError
-        ``disk``, or ``timeout`` if transactions keep arriving.
+        deleted with the cluster. Raises InvalidInput if a validator is down or not run by the cluster, or the name is
+        taken; and P2PLedgerError ``disk``, or ``timeout`` if transactions keep arriving.
         """
         return await self._worlds.keep(name)
 
@@ -404,8 +495,10 @@ class Cluster:
         """Reset blocks, votes, clocks and faults to a snapshot, given as an object or by name.
 
         Running nodes keep their processes, and pending transactions are lost. This cluster's clients continue; those of
-        other programs should reconnect. Raises InvalidInput for an unknown snapshot, or P2PLedgerError ``disk`` without
-        changing anything.
+        other programs should reconnect. Nodes that were added after the snapshot leave the cluster.
+
+        Changes nothing if it raises InvalidInput for an unknown snapshot or a node that the cluster does not run
+        (``external_validator``, ``external_node``), or P2PLedgerError ``disk``.
         """
         return await self._worlds.go_back(snapshot if isinstance(snapshot, str) else snapshot.name)
 
@@ -418,7 +511,7 @@ class Cluster:
 
     @property
     def ahead_ms(self) -> int:
-        """How far the nodes' clocks are ahead of the machine's."""
+        """How far the nodes' clocks are ahead of the machine's; negative after a ``start`` in the past."""
         return self._nodes.ahead_ms
 
     def cut(self, *groups: Sequence[str]) -> None:
@@ -426,12 +519,20 @@ class Cluster:
 
         Clients are not affected.
         """
-        self._nodes.faults.cut([[self.node(name).name for name in group] for group in groups], self.nodes)
+        self._nodes.faults.cut([[self.node(name).name for name in group] for group in groups], list(self._nodes.keys()))
         self._nodes.tell_faults()
 
     def delay(self, one: str, other: str, delay_ms: float) -> None:
         """Add latency in both directions between two nodes, on top of the manifest's."""
         self._nodes.faults.delay(self.node(one).name, self.node(other).name, delay_ms)
+        self._nodes.tell_faults()
+
+    def loss(self, name: str, loss_percent: float, *, to: str = "") -> None:
+        """Lose packets in both directions on all links of a node, or on the one ``to`` another node; 0 ends that.
+
+        Sessions are TCP, so a lost packet delays the stream until it is sent again, and no message is dropped.
+        """
+        self._nodes.faults.loss(self.node(name).name, loss_percent, to and self.node(to).name)
         self._nodes.tell_faults()
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
@@ -450,14 +551,13 @@ class Cluster:
         self._nodes.save_state()
 
     def heal(self) -> None:
-        """End all partitions, delays, bandwidth limits, skews and pauses.
+        """End all partitions, delays, losses, bandwidth limits, skews and pauses.
 
         It restarts no node, and advanced clocks stay ahead.
         """
         for node in self._nodes:
             node.resume()
-        was_skewed = self._nodes.faults.skews_ms
-        self._nodes.faults = Faults(skews_ms=dict.fromkeys(was_skewed, 0.0))
+        self._nodes.faults = Faults()
         self._nodes.tell_faults()
 
     # --- clients ----------------------------------------------------------------------------------------------------
@@ -477,11 +577,12 @@ class Cluster:
         The defaults are any member and the first running node. The client moves to another node unless one was named.
         With ``oversees`` it uses the node's own key, which reads everything even in a closed network.
         """
-        owner = member or next(iter(self.consortium.member_keys))
+        founders = {each.name for each in self.genesis.members}
+        owner = member or min(self.consortium.member_keys, key=lambda name: name not in founders)
         place = node or next((one.name for one in self._nodes if one.is_running), self.nodes[0])
         if oversees:
             return self._session(self.consortium.node_keys[place], owner, place, node, oversees=True)
-        if not member or any(each.name == member for each in self.genesis.members):
+        if not member or member in founders:
             return self._session(self.consortium.keypair(owner), owner, place, node)
         return self._session_of_party(member, place, node)
 

@@ -82,7 +82,7 @@ class Node(ABC):
         self.height = 0
         self.state = "starting"
         self.votes: bool | None = None
-        """Whether it votes; known when it is ready."""
+        """Whether it votes as long as it has a seat; known when it is ready."""
         self.failure = ""
         """Why it failed."""
         self.is_paused = False
@@ -108,6 +108,11 @@ class Node(ABC):
     @property
     @abstractmethod
     def is_running(self) -> bool: ...
+
+    @property
+    def is_ready(self) -> bool:
+        """It has caught up since its start, and answers."""
+        return self.state == "running" and self.is_running and not self.is_paused
 
     @property
     @abstractmethod
@@ -149,15 +154,15 @@ class Node(ABC):
         self.state = "killed"
         await self._close_pipes()
 
-    async def spawn(self) -> None:
+    async def spawn(self, *, skew_ms: float = 0.0, keeps_port: bool = False) -> None:
         """Starts it; its configuration must be in ``directory``. It listens after ``wait_listening``.
 
-        One that is closed is opened again, if it can be at the port that it had.
+        Its clock starts with this skew. One that is closed is opened again. It then takes the port that it had, if that
+        is free, and so does any with ``keeps_port``.
         """
-        if self.is_closed:
-            self._order({"open": self.port})
-        else:
+        if not self.is_closed:
             await self._start()
+        self._order({"open": self.port if self.is_closed or keeps_port else 0, "skew_ms": skew_ms})
         self.state, self.port, self.votes, self.failure = "starting", 0, None, ""
         self.is_paused = self.is_closed = False
 
@@ -190,7 +195,8 @@ class Node(ABC):
         while self.state != "running":
             report = await self._next_report()
             if report.get("ready"):
-                self.height, self.votes = int(report.get("height", 0)), bool(report.get("votes"))
+                self.height = int(report.get("height", 0))
+                self.votes = bool(report.get("votes") or report.get("may_vote"))
                 self.state = "running"
         return self.height
 
@@ -240,6 +246,10 @@ class Node(ABC):
     async def standing(self) -> Standing:
         """Where it stands, and whether anything is unfinished. NodeFailed if it is not running."""
         return Standing(**await self._ask("standing"))
+
+    async def sessions(self) -> dict[bytes, str]:
+        """Return the names of the nodes that are connected to it, by key. NodeFailed if it is not running."""
+        return {bytes.fromhex(key): name for key, name in (await self._ask("sessions")).items()}
 
     async def close(self) -> Standing:
         """Lets go of its sockets and files, and waits to be spawned again; where it stood then. NodeFailed if it ends.
@@ -303,10 +313,12 @@ class Node(ABC):
         if self._control >= 0:
             self._order({"shun": [key.hex() for key in keys]})
 
-    def trouble(self, delays_ms: Mapping[str, float], bandwidth_mbit: float | None) -> None:
-        """So much more latency to the nodes of these names, and another uplink, until told otherwise."""
+    def trouble(
+        self, delays_ms: Mapping[str, float], bandwidth_mbit: float | None, losses: Mapping[str, float] | None = None
+    ) -> None:
+        """So much more latency and loss to the nodes of these names, and another uplink, until told otherwise."""
         if self._control >= 0:
-            order: dict[str, Any] = {"delays_ms": dict(delays_ms)}
+            order: dict[str, Any] = {"delays_ms": dict(delays_ms), "losses": dict(losses or {})}
             if bandwidth_mbit is not None:
                 order["bandwidth_mbit"] = bandwidth_mbit
             self._order({"trouble": order})

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,6 +19,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.client.access.added_nodes import AddedNode, added_nodes
 from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory, suggestion
 from p2pledger.client.access.development import needed_weight
 from p2pledger.client.access.directory import ClusterState, NodeState, ProcessIdentity
@@ -26,16 +27,28 @@ from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node, NodeFailed
 from p2pledger.cluster.processes import NodeProcess
 from p2pledger.cluster.resume import waits_for
+from p2pledger.cluster.seats import external_validators, recorded_validators, refuse_external, with_seats
 from p2pledger.cluster.threads import NodeInThread, NodesThread
-from p2pledger.engine.directory.config import NETWORK_FILE, SERVE_PARTIES_FILE, load_config, write_config
+from p2pledger.engine.directory.config import (
+    NETWORK_FILE,
+    SERVE_PARTIES_FILE,
+    PeerAddress,
+    load_config,
+    load_manifest,
+    write_config,
+)
 from p2pledger.engine.network.neighbours import neighbours_of
 from p2pledger.engine.server.safety_stop import require_no_stop
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["HOST", "Nodes"]
 
 HOST: Final = "127.0.0.1"
 _LOOK_EVERY_S: Final = 0.2
+_OBSERVER_PATIENCE_S: Final = 5.0
+"""How long a start waits for nodes without a seat, once the validators are ready. One that was voted out never is."""
 _NODES_PER_CORE: Final = 8
 """Starting is bound by the processor, so more nodes than this get more time in proportion."""
 
@@ -61,9 +74,12 @@ class Nodes:
         self._saved: ClusterState | None = None
         self.changing = trio.Lock()
         """Held while a node is started or stopped: two terminals may ask at once."""
+        self.adding = trio.Lock()
+        """Held while a node is added, which takes too long for ``changing``."""
+        self.added: Mapping[str, AddedNode] = {}
         self.faults = Faults()
         self.ahead_ms = 0
-        """How far the clocks of all nodes are ahead of the machine's, because the ledger's time is."""
+        """How far the clocks of all nodes are ahead of the machine's; negative if they are behind."""
         self._outage_end_ms = 0
         """The end of the latest jump of the clocks without a quorum."""
         self.is_up = False
@@ -73,13 +89,24 @@ class Nodes:
     def gather(self, directory: Path, consortium: Consortium) -> None:
         """The nodes of a directory, of which none runs yet."""
         self.directory, self.consortium = directory, consortium
-        for name, key in consortium.node_keys_by_genesis.items():
-            place = node_directory(directory, name)
-            thread = self._thread
-            node = NodeProcess(name, key, place) if thread is None else NodeInThread(name, key, place, thread)
-            self._by_name[name] = node
+        self.gather_added()
         if self._index:
             self._index = self.names[0] if self._index is True else self.named(self._index).name
+
+    def gather_added(self) -> None:
+        """Take up the nodes that were added to the directory, with their keys, and drop those that were removed."""
+        added = added_nodes(self.directory)
+        if added != self.added:
+            stored = Consortium.load(self.directory)
+            member_keys = {**self.consortium.member_keys, **stored.member_keys}
+            self.consortium = replace(self.consortium, node_keys=stored.node_keys, member_keys=member_keys)
+        keys = self.consortium.node_keys_by_genesis | {name: node.key for name, node in added.items()}
+        self._by_name = {name: self._by_name.get(name) or self._new_node(name, key) for name, key in keys.items()}
+        self.added = added
+
+    def _new_node(self, name: str, key: bytes) -> Node:
+        place, thread = node_directory(self.directory, name), self._thread
+        return NodeProcess(name, key, place) if thread is None else NodeInThread(name, key, place, thread)
 
     def __iter__(self) -> Iterator[Node]:
         return iter(self._by_name.values())
@@ -99,18 +126,31 @@ class Nodes:
 
     def states(self) -> tuple[NodeState, ...]:
         """All nodes as they are now."""
-        return tuple(node.describe() for node in self)
+        return with_seats((node.describe() for node in self), self.validators())
+
+    def validators(self) -> Validators:
+        """Return the validators in force."""
+        return recorded_validators(self.consortium.genesis, (node.directory for node in self))
+
+    def keys(self) -> dict[str, bytes]:
+        """Return the keys of the cluster's nodes and of external validators, by name."""
+        own = {node.name: node.key for node in self}
+        return own | {seat.name: seat.key for seat in self.external() if seat.name not in own}
+
+    def external(self) -> list[Validator]:
+        """Return the validators that the cluster does not run."""
+        return external_validators(self.validators(), (node.key for node in self))
 
     def faults_in_force(self) -> tuple[str, ...]:
         """A sentence each."""
         paused = [f"pause {node.name}" for node in self if node.is_paused and node.is_running]
         return (*self.faults.sentences(), *paused)
 
-    async def start(self, names: Sequence[str]) -> None:
+    async def start(self, names: Sequence[str], *, within_s: float = 0.0) -> None:
         """Starts these nodes side by side, tells everybody where everybody is, and waits until these are ready.
 
         A node that fails is left out, as long as the others can be a quorum; ``ps`` shows it. Else, or if none is left
-        of those that were to be started, the error says why.
+        of those that were to be started, the error says why. ``within_s`` replaces the usual time limit.
         """
         nodes = [self._by_name[name] for name in names]
         failures: dict[str, P2PLedgerError] = {}
@@ -127,7 +167,8 @@ class Nodes:
                 why, where = error.strerror or str(error), str(error.filename or node.directory)
                 failure = NodeFailed(f"node {node.name} cannot be started", where=where, why=why)
             failures[node.name] = failure
-            await node.fail(failure)
+            with trio.CancelScope(shield=True):
+                await node.fail(failure)
             if too_many():
                 together.cancel()
 
@@ -140,14 +181,15 @@ class Nodes:
         def too_many() -> bool:
             return bool(failures) and (len(failures) == len(nodes) or not self.can_be_a_quorum())
 
-        within_s = self._ready_within_s * max(1.0, len(nodes) / (_NODES_PER_CORE * len(os.sched_getaffinity(0))))
+        crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * len(os.sched_getaffinity(0))))
+        within_s = within_s or self._ready_within_s * crowding
         with trio.move_on_after(within_s) as patience:
             if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):
                 self.save_state()
                 self.tell_faults()
                 self.tell_peers()
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._until_in_vain, nodes, nursery.cancel_scope)
+                    nursery.start_soon(self._until_in_vain, nodes, failures, nursery.cancel_scope)
                     await side_by_side(Node.wait_ready)
                     nursery.cancel_scope.cancel()
         self.save_state()
@@ -163,40 +205,53 @@ class Nodes:
                 code="timeout",
             )
 
-    async def _until_in_vain(self, nodes: Sequence[Node], waiting: trio.CancelScope) -> None:
+    async def _until_in_vain(self, nodes: Sequence[Node], failed: Collection[str], waiting: trio.CancelScope) -> None:
         """Ends the wait for nodes that cannot get ready: others may be killed, paused or cut off meanwhile."""
         while True:
-            if all(self.waits_for(node) for node in nodes):
+            seats = self.validators()
+            seated = {node for node in nodes if seats.signer_of(node.key) is not None}
+            late = {node for node in nodes if node.state != "running" and node.name not in failed}
+            late = {node for node in late if not self.waits_for(node, seats)}
+            if not late:
                 waiting.cancel()
+            elif seated and not late & seated:
+                waiting.deadline = min(waiting.deadline, trio.current_time() + _OBSERVER_PATIENCE_S)
             await trio.sleep(_LOOK_EVERY_S)
 
     async def _spawn(self, node: Node) -> None:
         """BadConfiguration if the node's key or its configuration is not what it should be, or it has a safety stop."""
         require_no_stop(node.directory)
         if node.is_closed:
-            await node.spawn()
+            await node.spawn(skew_ms=self.ahead_ms)
             return
-        seats = self.consortium.genesis.validators
-        load_node_key(self.directory, next(seat for seat in seats if seat.name == node.name))
-        # Ports are new at every start; those of the last one may belong to somebody else by now.
-        network = NETWORK_FILE if self.is_shaped else ""
+        load_node_key(self.directory, Validator(node.key, name=node.name))
         config = load_config(node.directory)
+        # Ports are new at every start; those of the last one may belong to somebody else by now. But a node that starts
+        # from a peer's snapshot needs its peers before it listens.
+        peers = [PeerAddress(key.hex(), *place) for key, place in self._places().items() if config.from_snapshot]
+        network = NETWORK_FILE if self.is_shaped else ""
+        if network:
+            write_durably(node.directory / network, (self.directory / network).read_bytes())
+        if node.name in self.added:
+            config = replace(config, read_only=self.added[node.name].is_observer)
         has_index = config.index if self._index is None else node.name == self._index
-        write_config(
-            replace(config, peers=(), network=network, trace=self._trace, degree=self._degree, index=has_index)
-        )
+        config = replace(config, network=network, trace=self._trace, degree=self._degree, index=has_index)
+        write_config(replace(config, peers=tuple(peers)))
         (node.directory / SERVE_PARTIES_FILE).touch()
-        await node.spawn()
+        # Nobody would tell an external validator a new port.
+        await node.spawn(skew_ms=self.ahead_ms, keeps_port=bool(node.port and self.external()))
 
-    def waits_for(self, node: Node) -> str:
-        """Why it cannot get ready, whatever it does; empty if it can."""
-        strangers = self.faults.strangers_of(node.name)
-        absent = {}
-        for other in self:
-            if other is not node and (not other.is_running or other.is_paused or other.name in strangers):
-                state = other.describe().state
-                absent[other.name] = "cut off" if other.is_running and not other.is_paused else state
-        return waits_for(node.name, self.consortium.genesis, absent)
+    def waits_for(self, node: Node, validators: Validators | None = None) -> str:
+        """Why it cannot get ready, whatever it does; empty if it can. External validators count as running."""
+        validators, strangers = validators or self.validators(), self.faults.strangers_of(node.name)
+        own, absent = {other.key: other for other in self}, {}
+        for seat in validators.members:
+            other = own.get(seat.key)
+            if other is not None and other is not node and (not other.is_running or other.is_paused):
+                absent[seat.name] = other.describe().state
+            elif (other or seat).name in strangers:
+                absent[seat.name] = "cut off"
+        return waits_for(node.name, self.consortium.genesis, absent, validators)
 
     async def follow(self, node: Node) -> None:
         """Notes when a node gets ready after all, and when it ends by itself: others read the state of the cluster."""
@@ -217,13 +272,10 @@ class Nodes:
 
     def can_be_a_quorum(self) -> bool:
         """Whether the nodes that run or are being started are enough for the engine."""
-        nodes = self._by_name
-        left = [
-            seat.weight
-            for seat in self.consortium.genesis.validators
-            if nodes[seat.name].state in ("starting", "running") and not nodes[seat.name].has_ended
-        ]
-        return sum(left) >= needed_weight(self.consortium.genesis)
+        validators = self.validators()
+        down = {node.key for node in self if node.state not in ("starting", "running") or node.has_ended}
+        left = sum(seat.weight for seat in validators.members if seat.key not in down)
+        return left >= needed_weight(self.consortium.genesis, validators)
 
     def _too_many(self, failures: Mapping[str, P2PLedgerError]) -> P2PLedgerError:
         if len(failures) == 1:
@@ -234,14 +286,26 @@ class Nodes:
             why=" | ".join(str(failures[name]) for name in sorted(failures)),
         )
 
+    def _places(self) -> dict[bytes, tuple[str, int]]:
+        return {node.key: (HOST, node.port) for node in self if node.port and node.is_running}
+
     def tell_peers(self) -> None:
-        places = {node.key: (HOST, node.port) for node in self if node.port and node.is_running}
-        keys = [node.key for node in self]
-        known = neighbours_of(keys, self._degree, self.consortium.genesis.network_id) if self._degree else None
+        places, known = self._places(), self._neighbours() if self._degree else None
         for node in self:
             if node.is_running:
                 others = {key for key in places if key != node.key} if known is None else known[node.key]
                 node.tell_peers({key.hex(): places[key] for key in places if key in others})
+
+    def _neighbours(self) -> dict[bytes, set[bytes]]:
+        """An added node gets founders as its neighbours: until it has caught up, it admits nobody else."""
+        founders = list(self.consortium.node_keys_by_genesis.values())
+        rings = neighbours_of(founders, self._degree, self.consortium.genesis.network_id)
+        known = {key: set(others) for key, others in rings.items()}
+        for number, node in enumerate(self.added.values()):
+            known[node.key] = {founders[(number * self._degree + at) % len(founders)] for at in range(self._degree)}
+            for founder in known[node.key]:
+                known[founder].add(node.key)
+        return known
 
     async def stop(self) -> None:
         """All of them, in good order."""
@@ -267,10 +331,13 @@ class Nodes:
 
     def in_quorum(self) -> list[Node]:
         """Return the nodes that run and can reach a quorum."""
-        return [node for node in self if node.is_running and not node.is_paused and not self.waits_for(node)]
+        seats = self.validators()
+        return [node for node in self if node.is_running and not node.is_paused and not self.waits_for(node, seats)]
 
     def advance(self, by_ms: int) -> None:
         """Set all clocks ahead. The skipped time is an outage only if there is no quorum."""
+        if by_ms:
+            refuse_external(self.external(), "the clocks cannot be advanced on all validators")
         now_ms, has_quorum = self.now_ms(), bool(self.in_quorum())
         # The period includes earlier jumps, whose tasks may not have run yet. A restore may have undone the outage.
         self._outage_end_ms = min(self._outage_end_ms, now_ms) if has_quorum else now_ms + by_ms
@@ -281,13 +348,15 @@ class Nodes:
 
     def tell_faults(self) -> None:
         """Every node what concerns it; one that has just started knows of none."""
-        faults = self.faults
+        faults, keys = self.faults, self.keys()
+        # A node applies the manifest's cuts itself, but only to the founders.
+        manifest = load_manifest(self.directory / NETWORK_FILE) if self.is_shaped and self.added else None
         for node in self:
             name = node.name
-            node.shun([self.named(other).key for other in faults.strangers_of(name)])
-            node.trouble(faults.delays_from(name), faults.bandwidths_mbit.get(name))
-            if self.ahead_ms or name in faults.skews_ms:
-                node.skew(self.ahead_ms + faults.skews_ms.get(name, 0.0))
+            cut_off = [other for other in self.added if manifest is not None and manifest.is_cut(name, other)]
+            node.shun([keys[other] for other in (*faults.strangers_of(name), *cut_off) if other in keys])
+            node.trouble(faults.delays_from(name), faults.bandwidths_mbit.get(name), faults.losses_from(name, keys))
+            node.skew(self.ahead_ms + faults.skews_ms.get(name, 0.0))
         self.save_state()
 
     def save_state(self) -> None:
@@ -296,7 +365,8 @@ class Nodes:
         this = ProcessIdentity.of(os.getpid())
         assert this is not None
         network = self.consortium.genesis.network_id.hex()
-        state = ClusterState(network, self.consortium.seed, this, self.states(), self.faults_in_force(), self.ahead_ms)
+        nodes = tuple(node.describe() for node in self)
+        state = ClusterState(network, self.consortium.seed, this, nodes, self.faults_in_force(), self.ahead_ms)
         if state != self._saved:
             with suppress(*([OSError] if self.is_up else [])):
                 state.save(self.directory)

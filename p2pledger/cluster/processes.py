@@ -39,7 +39,7 @@ class NodeProcess(Node):
         command = module_command("p2pledger.server", str(self.directory))  # The same command in every release.
         with self.output.open("ab") as output:
             self._process = await trio.lowlevel.open_process(
-                [*command, "--ready-fd", str(reports), "--control-fd", str(orders)],
+                [*command, "--ready-fd", str(reports), "--control-fd", str(orders), "--closed"],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -16,7 +16,9 @@ from p2pledger.engine.server.readiness import AGREEING
 from p2pledger.engine.storage.store import newest_block_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.primitives.text.dates import time_text
 
 __all__ = ["ledger_ahead_ms", "refuse_conflict", "waits_for"]
 
@@ -35,6 +37,7 @@ def refuse_conflict(
     rules: int | None,
     seed: int | None,
     overrides: Mapping[str, int] | None = None,
+    start_ms: int | None = None,
 ) -> None:
     """What is asked for must be what is there: silently going on with something else helps nobody. BadConfiguration."""
     genesis = there.genesis
@@ -68,6 +71,9 @@ def refuse_conflict(
             raise conflict(f"the cluster has {what} {has}, not {wanted}")
     if seed is not None and seed != there.seed:
         raise conflict(f"the cluster was not made from seed {seed}")
+    if start_ms is not None and start_ms != genesis.time_ms:
+        why = "to move its clocks forward: p2pledger cluster advance"
+        raise conflict(f"the cluster was not founded with the start {time_text(start_ms)}", why=why)
     overrides = overrides or {}
     genesis.parameters.overridden(overrides)
     for name, value in overrides.items():
@@ -76,8 +82,8 @@ def refuse_conflict(
             raise conflict(f"the cluster was founded with {name} {founded}, not {value}", why=why)
 
 
-def ledger_ahead_ms(stores: Iterable[Path]) -> int:
-    """How far the newest block of these stores is ahead of the machine's time; 0 if it is not.
+def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
+    """How far the newest block of these stores is ahead of the machine's time, if that is more than ``at_least_ms``.
 
     It is where the clocks were set ahead, by a scenario or by command. Nobody may have the stores open; one that cannot
     be read says nothing here, and its node says why when it starts.
@@ -92,19 +98,21 @@ def ledger_ahead_ms(stores: Iterable[Path]) -> int:
         if data is not None:
             newest_ms = max(newest_ms, Block.decode(data).header.time_ms)
     ahead_ms = newest_ms - time.time_ns() // 1_000_000
-    return ahead_ms if ahead_ms > _LEAST_AHEAD_MS else 0
+    return ahead_ms if ahead_ms > at_least_ms + _LEAST_AHEAD_MS else at_least_ms
 
 
-def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str]) -> str:
+def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators: Validators | None = None) -> str:
     """Why a node that runs cannot get ready: a sentence; empty if it can.
 
-    ``absent``: those out of its reach, with what they are instead: killed, paused, cut off.
+    ``absent``: the validators out of its reach, with what they are instead: killed, paused, cut off. ``validators``:
+    those in force, by default the founders.
     """
-    present = [seat for seat in genesis.validators if seat.name not in absent]
+    validators = validators or genesis.validator_set
+    present = [seat for seat in validators.members if seat.name not in absent]
     # As a node judges it for itself: where work or stake decides, one other will do (server/readiness.py).
-    needed = genesis.validator_set.quorum if genesis.engine in AGREEING else 1
+    needed = validators.quorum if genesis.engine in AGREEING else 1
     weight = sum(seat.weight for seat in present)
-    if weight >= needed and (len(present) > 1 or not absent):
+    if weight >= needed and (any(seat.name != name for seat in present) or not absent):
         return ""
     missing = ", ".join(f"{other} ({state})" for other, state in sorted(absent.items()))
     enough = f"{weight} of {needed} votes are there" if weight < needed else "it is alone"

@@ -9,6 +9,9 @@ that it no longer knows. So nothing here keeps or puts back a single node.
     nodes/CCDC/restoring/           files that are to be put back
     restoring                       which files are being put back, and nothing else is to stay
 
+A snapshot also says which nodes the cluster had. A restore moves those that were added later to ``spare/``, and brings
+back from there those that an earlier restore has removed.
+
 All nodes are closed while this works. Files are copied first, which a full disk can refuse without harm. Once
 ``restoring`` is there the new state counts: whoever dies then has ``finish`` do the rest before the next start.
 """
@@ -29,13 +32,16 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
-from p2pledger.client.access.consortium import node_directory, suggestion
+from p2pledger.client.access.added_nodes import added_nodes, cluster_nodes, spare_directory
+from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.faults import Faults
-from p2pledger.engine.directory.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE
+from p2pledger.cluster.seats import refuse_stored_external
+from p2pledger.engine.directory.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE, load_keypair
 from p2pledger.engine.server.tracing import TRACE_FILE
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
@@ -44,7 +50,10 @@ from p2pledger.primitives.text.saved_text import json_of
 __all__ = [
     "Snapshot",
     "World",
+    "clear_store",
     "finish",
+    "folder_of",
+    "nodes_to_restore",
     "prepare",
     "put_back",
     "refuse_name",
@@ -195,11 +204,41 @@ def remove(directory: Path, name: str) -> None:
     shutil.rmtree(unfinished)
 
 
+def folder_of(directory: Path, name: str) -> Path:
+    """Return the folder of a snapshot, which holds ``nodes/`` as a cluster's directory does."""
+    return directory / _FOLDER / name
+
+
+def nodes_to_restore(directory: Path, name: str, genesis: Genesis) -> tuple[str, ...]:
+    """Return the nodes of a snapshot.
+
+    Raises InvalidInput ``external_validator``, or BadConfiguration if the key of an added node is gone.
+    """
+    folder = folder_of(directory, name)
+    refuse_stored_external(folder, genesis, f"the snapshot {name!r} does not hold all its validators")
+    for node, added in added_nodes(folder).items():
+        if load_keypair(place := _place(directory, node)).public_key != added.key:
+            raise BadConfiguration(f"{node} had another node key in the snapshot {name!r}", where=str(place))
+    return tuple(cluster_nodes(folder, genesis))
+
+
+def _place(directory: Path, node: str) -> Path:
+    """Return the folder of a node, which may be outside the cluster at present."""
+    place, spare = node_directory(directory, node), spare_directory(directory, node)
+    return spare if not place.exists() and spare.exists() else place
+
+
+def clear_store(place: Path) -> None:
+    """Delete all that a node outside the cluster has stored."""
+    for path in list(_stored(place)):
+        (place / path).unlink()
+
+
 def prepare(directory: Path, nodes: Sequence[str], name: str) -> None:
     """Lays copies beside the files of the nodes, which may still run. P2PLedgerError ``disk`` if there is no room."""
 
     def copy(node: str) -> None:
-        target = node_directory(directory, node) / _RESTORING
+        target = _place(directory, node) / _RESTORING
         shutil.rmtree(target, ignore_errors=True)
         _copy(node_directory(directory / _FOLDER / name, node), target)
 
@@ -210,17 +249,21 @@ def prepare(directory: Path, nodes: Sequence[str], name: str) -> None:
 def put_back(directory: Path, nodes: Sequence[str], name: str) -> None:
     """Puts what is prepared in the place of everything that the nodes have stored."""
     with _or_as_before(directory, nodes, name):
-        files = {node: [*map(str, _stored(node_directory(directory, node) / _RESTORING))] for node in nodes}
+        files = {node: [*map(str, _stored(_place(directory, node) / _RESTORING))] for node in nodes}
         write_durably(directory / _RESTORING, json.dumps(files).encode())
     finish(directory, nodes)
 
 
 def restore_at_rest(directory: Path, name: str) -> None:
-    """Both for a cluster that does not run. DirectoryInUse if it does, InvalidInput if there is no such snapshot."""
+    """Both for a cluster that does not run. DirectoryInUse if it does, InvalidInput if there is no such snapshot or
+    the network has an external validator."""
     lock = DirectoryLock(directory, "a cluster that is put back")
     try:
         _, world = world_of(directory, name)
-        nodes = tuple(path.name for path in (directory / "nodes").iterdir())
+        genesis = load_genesis(directory)
+        finish(directory, ())
+        refuse_stored_external(directory, genesis, "a restore cannot reset all validators")
+        nodes = nodes_to_restore(directory, name, genesis)
         prepare(directory, nodes, name)
         put_back(directory, nodes, name)
         if state := ClusterState.load(directory):
@@ -257,13 +300,26 @@ def finish(directory: Path, nodes: Sequence[str]) -> None:
         sync_directory(place)
         shutil.rmtree(place / _RESTORING, ignore_errors=True)
 
+    for node in added_nodes(directory).keys() - files.keys():
+        _move(node_directory(directory, node), spare_directory(directory, node))
+        clear_store(spare_directory(directory, node))
+    for node in files:
+        if (place := _place(directory, node)) != node_directory(directory, node):
+            _move(place, node_directory(directory, node))
     _for_each(switch, list(files))
     remove_durably(directory / _RESTORING)
 
 
+def _move(source: Path, target: Path) -> None:
+    target.parent.mkdir(mode=0o700, exist_ok=True)
+    source.rename(target)
+    sync_directory(target.parent)
+    sync_directory(source.parent)
+
+
 def _forget_prepared(directory: Path, nodes: Sequence[str]) -> None:
     for node in nodes:
-        shutil.rmtree(node_directory(directory, node) / _RESTORING, ignore_errors=True)
+        shutil.rmtree(_place(directory, node) / _RESTORING, ignore_errors=True)
 
 
 def _refused(what: str, where: Path, error: OSError) -> P2PLedgerError:

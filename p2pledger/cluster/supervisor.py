@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -31,7 +35,7 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
             try:
                 with trio.fail_after(_LINE_TIMEOUT_S):
                     asked = await read_line(stream)
-                answer, is_last = await _obey(cluster, asked)
+                answer, is_last = await _obey(cluster, asked, partial(_tell_progress, stream))
                 await stream.send_all(json.dumps(answer).encode() + b"\n")
             except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError, ValueError):
                 return  # whoever asked is gone, or speaks something else
@@ -66,11 +70,23 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
     return reason
 
 
-async def _obey(cluster: Cluster, asked: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+def _tell_progress(stream: trio.SocketStream, sentence: str) -> None:
+    """Send a short line without waiting. The work goes on if the terminal has left or does not read."""
+    with suppress(OSError):
+        os.write(stream.socket.fileno(), json.dumps({"progress": sentence}).encode() + b"\n")
+
+
+async def _obey(
+    cluster: Cluster, asked: dict[str, Any], on_progress: Callable[[str], None]
+) -> tuple[dict[str, Any], bool]:
     """The answer to one request, and whether it is the last."""
     try:
         node = str(asked.get("node", ""))
         match asked.get("do"):
+            case "add":
+                observer, roles = bool(asked["observer"]), [str(role) for role in asked["roles"]]
+                timeout_s = float(asked["timeout_s"])
+                await cluster.add(node, observer=observer, roles=roles, timeout_s=timeout_s, on_progress=on_progress)
             case "kill":
                 await cluster.kill(node)
             case "restart":
@@ -81,6 +97,8 @@ async def _obey(cluster: Cluster, asked: dict[str, Any]) -> tuple[dict[str, Any]
                 cluster.cut(*[[str(name) for name in group] for group in asked["groups"]])
             case "delay":
                 cluster.delay(node, str(asked["other"]), float(asked["amount"]))
+            case "loss":
+                cluster.loss(node, float(asked["amount"]), to=str(asked["other"]))
             case "bandwidth":
                 cluster.bandwidth(node, float(asked["amount"]))
             case "skew":
@@ -102,6 +120,10 @@ async def _obey(cluster: Cluster, asked: dict[str, Any]) -> tuple[dict[str, Any]
                 raise InvalidInput(f"request {unknown!r} is unknown", code="unknown_request")
     except P2PLedgerError as error:
         told = {"code": error.code, "what": error.what, "where": error.where, "why": error.why, "hint": error.hint}
+        return {"error": told}, False
+    except OSError as error:  # A full disk must not end the nodes that still run.
+        where, why = str(error.filename or ""), error.strerror or str(error)
+        told = {"code": "disk", "what": "a file cannot be used", "where": where, "why": why, "hint": ""}
         return {"error": told}, False
     except (KeyError, TypeError, ValueError) as error:
         told = {"code": "bad_request", "what": "the request is not whole", "where": "", "why": repr(error), "hint": ""}

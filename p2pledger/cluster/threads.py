@@ -85,7 +85,7 @@ class NodeInThread(Node):
             try:
                 with scope:
                     async with trio.lowlevel.FdStream(orders) as stream:
-                        await run_by_orders(load_config(self.directory), reporter, stream, trio.Event())
+                        await run_by_orders(load_config(self.directory), reporter, stream, trio.Event(), is_closed=True)
             except Exception as error:  # It ends this node alone. A bug is in its log, with the traceback.
                 reason = leaves(error)[0]
                 reporter.tell(error=str(reason) or repr(reason), code=getattr(reason, "code", "crashed"))

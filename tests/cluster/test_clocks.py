@@ -8,9 +8,9 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.client.access.control import request
-from p2pledger.cluster.clocks import target_ms
 from p2pledger.cluster.snapshots import restore_at_rest
 from p2pledger.cluster.supervisor import supervise
+from p2pledger.cluster.times import target_ms
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import DAY_MS, time_text

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from p2pledger.cluster.faults import Faults
+from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.errors import InvalidInput
+from tests.cluster.votes import CASH, pay
 
 NODES = ("CCDC", "CSDC", "VENUE-A", "VENUE-B")
 
@@ -63,3 +67,31 @@ def test_amounts_that_make_no_sense_are_refused(amount: float) -> None:
         Faults().skew("a", amount * 1e12)
     with pytest.raises(InvalidInput, match="itself"):
         Faults().delay("a", "a", 1)
+
+
+def test_losses_of_nodes_and_links_combine() -> None:
+    faults = Faults()
+    faults.loss("CCDC", 10)
+    faults.loss("CSDC", 50, to="CCDC")
+    assert faults.losses_from("CCDC", NODES) == pytest.approx({"CSDC": 0.55, "VENUE-A": 0.1, "VENUE-B": 0.1})
+    assert faults.losses_from("VENUE-A", NODES) == {"CCDC": 0.1}
+    assert list(faults.sentences()) == ["loss CCDC 10 %", "loss CCDC CSDC 50 %"]
+    assert Faults.of_json(json.loads(json.dumps(faults.as_json()))) == faults
+    faults.loss("CCDC", 0)
+    faults.loss("CCDC", 0, to="CSDC")
+    assert faults == Faults() == Faults.of_json({"groups": [], "delays_ms": [], "bandwidths_mbit": {}, "skews_ms": {}})
+    for percent, to in ((51, ""), (-1, ""), (float("nan"), ""), (1, "CCDC")):
+        with pytest.raises(InvalidInput):
+            faults.loss("CCDC", percent, to)
+
+
+@pytest.mark.slow
+async def test_loss_delays_payments_and_loses_none() -> None:
+    async with Cluster(2, seed=7, processes=False) as cluster:
+        cluster.loss("CSDC", 30)
+        assert cluster.faults == ("loss CSDC 30 %",)
+        times_ms = [(await pay(cluster, 1)).time_ms for _ in range(5)]
+        assert times_ms[-1] - times_ms[0] >= 200, "at least one retransmission timeout"
+        cluster.heal()
+        assert cluster.faults == ()
+        assert (await (await cluster.ledger()).holdings("broker-1"))[CASH] == 10_000_000 - 5

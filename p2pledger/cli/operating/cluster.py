@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -24,6 +24,7 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 if TYPE_CHECKING:
     from p2pledger.client.access.directory import ClusterState, NodeState
     from p2pledger.primitives.chain.genesis import Genesis
+    from p2pledger.primitives.chain.validators import Validators
 
 app = typer.Typer(help="Run a development network on this machine.", no_args_is_help=True)
 
@@ -84,6 +85,14 @@ def up(
         int, typer.Option("--explorer-port", min=0, max=65_535, help="The explorer's port; 0 picks a free one.")
     ] = 0,
     settings: SetOption = None,
+    start: Annotated[
+        str,
+        typer.Option(
+            "--start",
+            metavar="WHEN",
+            help="The date (00:00 UTC) or time, past or future, at which a new ledger starts.",
+        ),
+    ] = "",
 ) -> None:
     """Start a cluster, or resume the one in the directory. Ctrl-C stops it cleanly.
 
@@ -99,10 +108,12 @@ def up(
               p2pledger cluster up --validators 8 --degree 4
               p2pledger cluster up --set block_interval_ms=40
               p2pledger cluster up --scenario joint_bond_ledger
+              p2pledger cluster up --start 2020-03-02T09:00+08:00
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.development import chosen
     from p2pledger.client.access.directory import is_cluster
+    from p2pledger.cluster.times import start_ms
     from p2pledger.primitives.chain.parameters import unused_under
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.web.launcher import is_installed, require_installed
@@ -124,7 +135,11 @@ def up(
         raise InvalidInput("; ".join(unused), hint="Leave it out, or choose another --engine", code="usage")
     if explorer is False and explorer_port:
         say("warning: --explorer-port has no effect with --no-explorer")
-    plan = _Plan(validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port, overrides)
+    if start:
+        start_ms(start)
+    plan = _Plan(
+        validators, seed, profile, engine, network, degree, trace, rules, scenario, index, port, overrides, start
+    )
     market = plan.market  # what is wrong with it is told before anything is made
     if detach:
         _detach(directory, plan, as_json)
@@ -149,6 +164,7 @@ class _Plan:
     explorer_port: int | None
     """None: no explorer."""
     overrides: dict[str, int]
+    start: str
 
     @property
     def market(self) -> dict[str, Any]:
@@ -184,6 +200,7 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
             rules=plan.rules,
             index=plan.index,
             overrides=plan.overrides,
+            start=plan.start or None,
             **market,
         )
         explorer = explorer_beside(directory, port=plan.explorer_port or 0, is_wanted=plan.explorer_port is not None)
@@ -219,6 +236,7 @@ def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
         "scenario": plan.scenario,
         "degree": plan.degree or None,
         "rules": plan.rules,
+        "start": plan.start,
     }.items():
         if value not in (None, ""):
             arguments += [f"--{option}", str(value)]
@@ -244,10 +262,18 @@ def _show(
     heights: dict[str, tuple[int, int]],
     health: dict[str, tuple[str, str]] | None = None,
 ) -> None:
-    from p2pledger.client.access.consortium import load_genesis
+    import time
+
+    from p2pledger.client.access.consortium import load_genesis, node_directory
     from p2pledger.client.access.directory import usage_of
+    from p2pledger.cluster.seats import external_validators, recorded_validators, with_seats
+    from p2pledger.primitives.text.dates import time_text
     from p2pledger.services.web.launcher import address_in
 
+    genesis = load_genesis(directory)
+    seats = recorded_validators(genesis, (node_directory(directory, node.name) for node in state.nodes))
+    state = replace(state, nodes=with_seats(state.nodes, seats))
+    now = time_text(time.time_ns() // 1_000_000 + state.ahead_ms)
     rows: list[dict[str, Any]] = []
     for node in state.nodes:
         alive = node.is_alive
@@ -269,16 +295,17 @@ def _show(
                 "key": node.key,
                 "log": node.log,
                 "failure": node.failure or (_ending_of(node) if shown == "dead" else None),
+                "role": node.role,
             }
         )
     running = state.supervisor.is_alive
     explorer = address_in(directory) if running else ""
-    genesis = load_genesis(directory)
-    _warn(state, genesis, health or {})
+    _warn(state, genesis, seats, health or {})
     for row in rows if not running else ():
         if row["failure"]:
             say(f"{row['name']} {row['state']}: {row['failure']}")
     if as_json:
+        external = external_validators(seats, (bytes.fromhex(node.key) for node in state.nodes))
         emit(
             "p2pledger.cluster.ps/1",
             {
@@ -293,6 +320,8 @@ def _show(
                 "nodes": rows,
                 "clocks_ahead_ms": state.ahead_ms if running else 0,
                 "explorer": explorer or None,
+                "time": now,
+                "external_validators": [seat.name for seat in external],
             },
         )
         return
@@ -307,6 +336,7 @@ def _show(
         "cpu_s",
         "rss_mib",
         *(("health",) if health else ()),
+        *(("role",) if any(node.role != "validator" for node in state.nodes) else ()),
     )
     cells = [[_word(row[title]) for title in titles] for row in rows]
     print_rows([">" * (3 <= at < 9) + title for at, title in enumerate(titles)], cells)
@@ -317,15 +347,16 @@ def _show(
     for fault in state.faults if running else ():
         say(f"fault in force: {fault}")
     if running and state.ahead_ms:
-        say(f"the clocks of the nodes are {_span(state.ahead_ms)} ahead of this machine's")
+        say(f"the clocks of the nodes are {_offset(state.ahead_ms)}, at {now}")
 
 
-def _span(span_ms: int) -> str:
-    """As 1 day 02:03:04."""
-    seconds = span_ms // 1_000
+def _offset(ahead_ms: int) -> str:
+    """Such as "1 day 02:03:04 ahead of this machine's"."""
+    seconds = abs(ahead_ms) // 1_000
     days, rest = divmod(seconds, 86_400)
     clock = f"{rest // 3_600:02}:{rest // 60 % 60:02}:{rest % 60:02}"
-    return f"{days} day{'s' if days > 1 else ''} {clock}" if days else clock
+    span = f"{days} day{'s' if days > 1 else ''} {clock}" if days else clock
+    return f"{span} {'behind' if ahead_ms < 0 else 'ahead of'} this machine's"
 
 
 def _ending_of(node: NodeState) -> str:
@@ -341,10 +372,11 @@ def _word(value: object) -> object:
     return value if not isinstance(value, bool) else "yes" if value else "NO"
 
 
-def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, str]]) -> None:
+def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict[str, tuple[str, str]]) -> None:
     """Which nodes failed, which are unhealthy and which do not vote, as long as somebody runs the cluster."""
     from p2pledger.client.access.development import needed_weight
     from p2pledger.cluster.node_health import NO_ANSWER
+    from p2pledger.cluster.seats import external_validators
     from p2pledger.engine.server.health import HEALTHY
 
     if not state.supervisor.is_alive:
@@ -353,22 +385,29 @@ def _warn(state: ClusterState, genesis: Genesis, health: dict[str, tuple[str, st
         if node.state == "failed":
             say(f"warning: {node.name} failed: {node.failure or 'its log says why'}")
             say(f"  next:  when that is repaired, p2pledger cluster restart {node.name}")
-        elif node.is_alive and node.votes is False:
+        elif node.is_alive and node.votes is False and node.role == "validator":
             say(
                 f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so a new vote could "
                 "contradict an earlier one. It only observes until the validators give it a new key"
             )
         elif node.name in health and health[node.name][0] not in HEALTHY:
             say(f"warning: {node.name} is not healthy: {health[node.name][1]}")
+    external = external_validators(seats, (bytes.fromhex(node.key) for node in state.nodes))
+    if external:
+        say(f"validators that this cluster does not run: {', '.join(seat.name for seat in external)}")
     hung = {name for name, (told, _) in health.items() if told == NO_ANSWER}
-    voting = sum(node.is_alive and node.votes is True and node.name not in hung for node in state.nodes)
-    validators = len(state.nodes)
-    if voting < validators and any(node.state == "running" for node in state.nodes):
-        enough = voting >= needed_weight(genesis)
+    keys = {node.key for node in state.nodes if node.is_alive and node.votes and node.name not in hung}
+    voting = [seat.weight for seat in seats.members if seat.key.hex() in keys]
+    validators, needed = len(seats) - len(external), needed_weight(genesis, seats)
+    if len(voting) < validators and any(node.state == "running" for node in state.nodes):
+        enough = sum(voting) >= needed
         told = "a quorum, so the ledger goes on" if enough else "fewer than a quorum, so nothing becomes final"
         if genesis.engine in ("pow", "pos"):
             told = "the ledger goes on" if enough else "no block is made"
-        say(f"{voting} of {validators} nodes are ready and vote: {told}")
+        elif not enough and sum(voting) + sum(seat.weight for seat in external) >= needed:
+            told = "a quorum needs the validators that this cluster does not run"
+        kind = "nodes" if validators == len(state.nodes) else "validators"
+        say(f"{len(voting)} of {validators} {kind} are ready and vote: {told}")
 
 
 @app.command()
@@ -393,43 +432,6 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     for node in state.leftovers:
         assert node.process is not None
         say(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")
-
-
-@app.command()
-@command
-def logs(
-    node: NodeArgument,
-    directory: DirectoryOption = DEFAULT_DIRECTORY,
-    lines: Annotated[int, typer.Option("--lines", "-n", min=1, help="The number of lines to show.")] = 40,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines until Ctrl-C.")] = False,
-    as_json: JsonOption = False,
-) -> None:
-    """Show the last lines of a node's log."""
-    import time
-    from collections import deque
-
-    from p2pledger.client.access.consortium import load_genesis, suggestion
-    from p2pledger.primitives.errors import InvalidInput
-
-    known = [seat.name for seat in load_genesis(directory).validators]
-    if node not in known:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, known), code="unknown_node")
-    path = directory / "nodes" / node / "node.log"
-    if not path.exists():
-        raise InvalidInput("the node has no log yet", where=str(path), code="no_log")
-    with path.open(encoding="utf-8", errors="replace") as file:
-        last = deque(file, maxlen=lines)
-        if as_json:
-            emit(
-                "p2pledger.cluster.logs/1", {"node": node, "path": str(path), "lines": [line.rstrip() for line in last]}
-            )
-            return
-        print("".join(last), end="", flush=True)
-        while follow:
-            if line := file.readline():
-                print(line, end="", flush=True)
-            else:
-                time.sleep(0.2)
 
 
 @app.command()
@@ -491,10 +493,10 @@ def advance(
         )
     else:
         print(time_text(time_ms))
-        say(f"the clocks are {_span(ahead_ms)} ahead of this machine's, and all tasks that fell due have run")
+        say(f"the clocks are {_offset(ahead_ms)}, and all tasks that fell due have run")
 
 
-def ask(directory: Path, do: str, node: str, as_json: bool, **details: object) -> None:
+def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> None:
     """Let the process that runs the cluster do something, and show what came of it."""
     from functools import partial
 
@@ -504,7 +506,8 @@ def ask(directory: Path, do: str, node: str, as_json: bool, **details: object) -
     from p2pledger.client.access.control import request, running_state
 
     load_genesis(directory)
-    note = trio.run(partial(request, directory, do, node, details=details))
+    timeout_s = 90.0 + details.get("timeout_s", 0.0)
+    note = trio.run(partial(request, directory, do, node, timeout_s=timeout_s, details=details, on_progress=say))
     _show(running_state(directory), directory, as_json, {})
     if note:
         say(note)

@@ -53,6 +53,26 @@ def delay(
 
 @app.command()
 @command
+def loss(
+    node: NodeArgument,
+    loss_percent: Annotated[
+        float, typer.Argument(metavar="PERCENT", help="The packets lost in each direction, up to 50; 0 ends the loss.")
+    ],
+    other: Annotated[str, typer.Option("--to", metavar="NODE", help="Affect only the link to this node.")] = "",
+    directory: DirectoryOption = DEFAULT_DIRECTORY,
+    as_json: JsonOption = False,
+) -> None:
+    """Lose packets on a node's links. As in TCP, a lost packet delays the stream until it is sent again.
+
+    \b
+    Examples: p2pledger cluster fault loss VENUE-A 5
+              p2pledger cluster fault loss CCDC 20 --to CSDC
+    """
+    ask(directory, "loss", node, as_json, other=other, amount=loss_percent)
+
+
+@app.command()
+@command
 def bandwidth(
     node: NodeArgument,
     bandwidth_mbit: Annotated[float, typer.Argument(metavar="MBIT", help="Megabits per second; 0 for no limit.")],
@@ -110,5 +130,5 @@ def skew(
 @app.command()
 @command
 def heal(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """End all partitions, delays, limits, skews and pauses. Killed nodes are not restarted."""
+    """End all partitions, delays, losses, limits, skews and pauses. Killed nodes are not restarted."""
     ask(directory, "heal", "", as_json)

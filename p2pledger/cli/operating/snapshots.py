@@ -59,6 +59,7 @@ def restore(
     """Reset a cluster to a snapshot: all its nodes, with their blocks, votes and clocks.
 
     Everything after the snapshot is lost. A single node cannot be restored, because it would contradict its own votes.
+    Nodes that were added later leave the cluster. It is refused if the network has nodes that the cluster does not run.
     Connected programs should reconnect.
 
     \b

@@ -37,6 +37,7 @@ def pfmi(
     \b
     Example: p2pledger report pfmi --operator operator.toml --since 2026-03-02 --out pfmi.html
     """
+    from p2pledger.client.access.directory import clocks_ahead_ms
     from p2pledger.oversight.pfmi.disclosure import disclosure_of
     from p2pledger.oversight.pfmi.operator_file import QUESTIONS, read_answers, template
     from p2pledger.oversight.pfmi.page import page_of
@@ -51,7 +52,7 @@ def pfmi(
         return
     answers = read_answers(operator) if operator else {}
     with opened(common.directory, common.node, "", "", at) as source:
-        height = height_of(source.past, at) if at else source.read.place.height
+        height = height_of(source.past, at, clocks_ahead_ms(common.directory)) if at else source.read.place.height
         disclosure = disclosure_of(source.past, height, since, answers)
     if out or not common.as_json:
         out = out or Path("pfmi.html")

@@ -306,7 +306,8 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)
             account = account_named_by(names, settings.accounts.get(who, spelling or who)) if who else b""
-            return await make(client, Answers(asked, box.inbox, settings, names, box.may_see), account)
+            answers = Answers(asked, box.inbox, settings, names, box.may_see, remote.ahead_ms())
+            return await make(client, answers, account)
 
     with _mailbox(acting.directory, acting.member) as box:
         return trio.run(run, box)

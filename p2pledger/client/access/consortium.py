@@ -17,6 +17,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
+from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.engine.directory.config import GENESIS_FILE, ServerConfig, load_keypair, write_node_directory
@@ -51,7 +52,7 @@ BROKERS: Final = 8
 NETWORK_NAME: Final = "joint bond ledger"
 _SEEDED_TIME_MS: Final = 1_451_606_400_000
 """Time of a seeded genesis, 2016-01-01: it is fixed, so that equal seeds give equal networks."""
-_MAX_VALIDATORS: Final = 40
+MAX_VALIDATORS: Final = 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +67,9 @@ class MemberPlan:
 
 def validator_names(count: int) -> tuple[str, ...]:
     """CCDC, CSDC, VENUE-A, VENUE-B, VENUE-C, ... InvalidInput outside 1 .. 40."""
-    if not 1 <= count <= _MAX_VALIDATORS:
+    if not 1 <= count <= MAX_VALIDATORS:
         raise InvalidInput(
-            f"{count} validators are not possible here", why=f"1 to {_MAX_VALIDATORS} are", code="bad_validators"
+            f"{count} validators are not possible here", why=f"1 to {MAX_VALIDATORS} are", code="bad_validators"
         )
     venues = [f"VENUE-{chr(65 + i)}" if i < 26 else f"VENUE-{i + 1}" for i in range(max(0, count - 2))]
     return (*DEPOSITORIES, *venues)[:count]
@@ -103,11 +104,13 @@ class Consortium:
         name: str = NETWORK_NAME,
         rules: int = NEWEST_RULES,
         overrides: Mapping[str, int] | None = None,
+        time_ms: int | None = None,
     ) -> Consortium:
         """The default consortium, with ``members`` added. A validator is a member too.
 
         Without ``profile`` a consortium, without ``engine`` the profile's own; ``parameters`` for this machine if none
         are given. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
+        ``time_ms``: the time of the genesis.
         """
         from p2pledger.client.access.development import (
             chosen,
@@ -140,9 +143,11 @@ class Consortium:
         if parameters is None:
             measured = {"difficulty": measured_difficulty()} if engine == "pow" and seed is None else {}
             parameters = development_parameters(profile, engine, len(names), **measured)
+        if time_ms is None:
+            time_ms = _SEEDED_TIME_MS if seed is not None else time.time_ns() // 1_000_000
         genesis = Genesis(
             name=name,
-            time_ms=_SEEDED_TIME_MS if seed is not None else time.time_ns() // 1_000_000,
+            time_ms=time_ms,
             validators=tuple(Validator(node_keys[validator].public_key, 1, validator) for validator in names),
             members=tuple(
                 Member(plan.name, Policy.of(member_keys[plan.name].public_key), plan.roles) for plan in plans.values()
@@ -255,11 +260,12 @@ class Consortium:
     def load(cls, directory: Path, *, seed: int | None = None) -> Consortium:
         """What ``save`` wrote. BadConfiguration where something is missing or does not fit.
 
-        ``node_keys`` lacks those that cannot be had: a damaged node must not keep the others from running.
+        ``node_keys`` includes the added nodes. It lacks those that cannot be had: a damaged node must not keep the
+        others from running.
         """
         genesis = load_genesis(directory)
         node_keys = {}
-        for seat in genesis.validators:
+        for seat in cluster_nodes(directory, genesis).values():
             try:
                 node_keys[seat.name] = load_node_key(directory, seat)
             except BadConfiguration:
@@ -273,11 +279,13 @@ def node_directory(directory: Path, name: str) -> Path:
 
 
 def load_node_key(directory: Path, seat: Validator) -> Keypair:
-    """The secret key of a validator in a cluster's directory. BadConfiguration unless it is the genesis' one."""
+    """The secret key of a node in a cluster's directory. BadConfiguration unless it is the expected one."""
     folder = node_directory(directory, seat.name)
     keypair = load_keypair(folder)
     if keypair.public_key != seat.key:
-        raise BadConfiguration(f"the node key of {seat.name} is not the one in the genesis", where=str(folder))
+        raise BadConfiguration(
+            f"the node key of {seat.name} is not the one in the genesis or its admission", where=str(folder)
+        )
     return keypair
 
 

@@ -2,8 +2,9 @@
 
 A Unix socket in the cluster's directory (which only its owner can enter) takes one JSON line, such as
 ``{"do": "kill", "node": "VENUE-A"}``, and answers with one: ``{"ok": true}``, with a ``note`` where there is more to
-say, or ``{"error": {...}}``. Only what needs the running process goes this way; the state of the cluster is read from
-cluster.json and from /proc, so that it can be seen after a crash, too.
+say, or ``{"error": {...}}``. Lines such as ``{"progress": "..."}`` may come before the answer. Only what needs the
+running process goes this way; the state of the cluster is read from cluster.json and from /proc, so that it can be seen
+after a crash, too.
 
 A socket's path may have about a hundred bytes, a directory's more. So the socket is named through a descriptor of the
 directory: /proc/self/fd/N/control.sock.
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -40,15 +41,16 @@ def socket_path(directory: Path) -> Iterator[str]:
         os.close(descriptor)
 
 
-async def read_line(stream: trio.abc.ReceiveStream) -> dict[str, Any]:
-    """One JSON object. ValueError for anything else."""
-    data = bytearray()
-    while not data.endswith(b"\n"):
+async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = None) -> dict[str, Any]:
+    """One JSON object. ValueError for anything else. ``unread`` keeps what follows it for the next call."""
+    data = bytearray() if unread is None else unread
+    while (end := data.find(b"\n")) < 0:
         chunk = await stream.receive_some(4096)
         if not chunk or len(data) > _MAX_LINE_BYTES:
             raise ValueError("no line")
         data += chunk
-    values = parse_json(data)
+    values = parse_json(data[:end])
+    del data[: end + 1]
     if not isinstance(values, dict):
         raise ValueError("no object")
     return values
@@ -73,7 +75,13 @@ def running_state(directory: Path) -> ClusterState:
 
 
 async def request(
-    directory: Path, do: str, node: str = "", *, timeout_s: float = 90.0, details: Mapping[str, object] | None = None
+    directory: Path,
+    do: str,
+    node: str = "",
+    *,
+    timeout_s: float = 90.0,
+    details: Mapping[str, object] | None = None,
+    on_progress: Callable[[str], object] = lambda sentence: None,
 ) -> str:
     """Asks the process that runs the cluster to do something, and waits until it is done; what there is to say then.
 
@@ -87,7 +95,9 @@ async def request(
                 await sock.connect(name)
             stream = trio.SocketStream(sock)
             await stream.send_all(json.dumps({"do": do, "node": node, **(details or {})}).encode() + b"\n")
-            answer = await read_line(stream)
+            unread = bytearray()
+            while "progress" in (answer := await read_line(stream, unread)):
+                on_progress(str(answer["progress"]))
     except (OSError, ValueError, trio.BrokenResourceError) as error:
         raise InvalidInput(
             "the process that runs the cluster does not answer",

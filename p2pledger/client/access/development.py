@@ -25,6 +25,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, account_of_key
@@ -171,9 +172,10 @@ def stakes_of(engine: str, members: Sequence[str], node_keys: Mapping[str, Keypa
     return tuple(stakes)
 
 
-def needed_weight(genesis: Genesis) -> int:
+def needed_weight(genesis: Genesis, validators: Validators | None = None) -> int:
     """Of the validators' weight, how much must run so that trades become final.
 
     By work or stake alone one producer is enough, slower; elsewhere more than two thirds have to build or to vote.
+    ``validators`` are those in force, by default the founders.
     """
-    return 1 if genesis.engine in ("pow", "pos") else genesis.validator_set.quorum
+    return 1 if genesis.engine in ("pow", "pos") else (validators or genesis.validator_set).quorum

@@ -3,8 +3,9 @@
     genesis.bin          the genesis, whose hash identifies the network
     keys/NAME.json       business keys of the members          (mode 0600)
     nodes/NAME/          a node's key, configuration, store and node.log
+    spare/NAME/          the key and log of a node that is being added, or that a restore has removed
     network.toml         the links' latencies and bandwidths, if they are shaped; each node has a copy
-    cluster.json         process ids, start times and ports of the running nodes, and the injected faults
+    cluster.json         process ids, start times and ports of the running nodes, the injected faults and the clock
     snapshots/NAME/      the stores of all nodes, saved by cluster snapshot
     restoring            present while a snapshot is being restored
     keepers/             the registers of confidential pools' keepers
@@ -127,7 +128,9 @@ def usage_of(pid: int) -> Usage:
 class NodeState:
     """One node as it was last known. ``state``: starting, running, paused, stopped, killed or failed.
 
-    ``votes`` is None until the node has told whether it votes; ``failure`` says why it failed.
+    ``votes`` is None until the node has told whether it votes; ``failure`` says why it failed. ``role`` is
+    validator, or observer for a node without a seat. ``cluster.json`` has ``votes`` and ``role`` as if every node had
+    one, since seats change without the cluster (``cluster/seats.py``).
     """
 
     name: str
@@ -138,6 +141,7 @@ class NodeState:
     log: str
     votes: bool | None = None
     failure: str = ""
+    role: str = "validator"
 
     @property
     def is_alive(self) -> bool:
@@ -164,7 +168,7 @@ class ClusterState:
     faults: tuple[str, ...] = ()
     """Those in force that were asked for by command, a sentence each."""
     ahead_ms: int = 0
-    """How far the clocks of all nodes are ahead of the machine's, because the ledger that goes on is."""
+    """How far the clocks of all nodes are ahead of the machine's; negative after a start date in the past."""
 
     @property
     def leftovers(self) -> tuple[NodeState, ...]:
@@ -211,6 +215,15 @@ class ClusterState:
             raise BadConfiguration(
                 "this is not the state of a cluster", where=str(path), why=f"{type(error).__name__}: {error}"
             ) from None
+
+
+def clocks_ahead_ms(directory: Path) -> int:
+    """Return ``ClusterState.ahead_ms`` for the directory of a cluster or of one of its nodes, and 0 for any other."""
+    place = directory.absolute()
+    state = ClusterState.load(place)
+    if state is None and place.parent.name == "nodes":
+        state = ClusterState.load(place.parents[1])
+    return state.ahead_ms if state else 0
 
 
 def is_cluster(directory: Path) -> bool:

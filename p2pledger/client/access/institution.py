@@ -19,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.cards import ANY_HOST, Card, cards_in, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import CARD_FILE, is_cluster, is_institution
@@ -261,7 +262,7 @@ def filling(directory: Path) -> Iterator[None]:
 def stored_nodes(directory: Path) -> dict[str, Validator]:
     """The nodes whose files belong into the directory of a cluster or an institution, by name."""
     if not is_institution(directory):
-        return {seat.name: seat for seat in load_genesis(directory).validators}
+        return cluster_nodes(directory, load_genesis(directory))
     institution = Institution.load(directory)
     name = institution.folder.name
     return {name: Validator(bytes.fromhex(institution.card.node_key), institution.card.weight, name)}

@@ -7,6 +7,8 @@ never_voted     present until the first start: this key has never voted anywhere
 serve-parties   admits registered parties as clients; only in a development cluster
 network.toml    the links' latency, bandwidth and loss, if config.json names the file
 rules.json      a proposed rules version with its approvals, if any
+validators.json    the validators in force, for the cluster that runs the node
+added.json      marks a node that was added to a cluster, as a validator or an observer
 contacts.json   the validators' addresses; only in an institution's node
 original, voted_view    distinguish the original files of an institution's validator from a copy
 ended_chain, later_vote    stop the node from voting, after a restart report or a vote that its log lacks

@@ -320,11 +320,13 @@ def _written(said: Mapping[str, Any]) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Faults on top of a manifest: more latency towards some nodes, and another uplink."""
+    """Faults on top of a manifest: more latency and loss towards some nodes, and another uplink."""
 
     delays_us: Mapping[str, int] = field(default_factory=dict)
     """name of the other node -> how much longer it is on the way there"""
     uplink_bytes_per_s: int | None = None
+    losses: Mapping[str, float] = field(default_factory=dict)
+    """name of the other node -> the share of packets that are lost on the way there, of those that the link keeps"""
 
 
 @dataclass(slots=True)
@@ -349,7 +351,8 @@ class NodeLinks:
     def shape(self, target: str) -> LinkShape:
         """What a stream from here to another node goes through."""
         shape = self.topology.shape(self.name, target)
-        return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0))
+        loss = shape.loss + (1.0 - shape.loss) * self._trouble.losses.get(target, 0.0)
+        return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0), loss=loss)
 
     def link(self, target: str) -> Link | None:
         """A fresh link for a new session; None where nothing is shaped."""

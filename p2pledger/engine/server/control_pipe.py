@@ -3,25 +3,31 @@
 The node reports, one JSON object a line:
 
     {"port": 40123, "pid": 4711}            it listens
-    {"ready": true, "height": 17, "votes": true}    it is connected to a quorum and has caught up; whether it votes
+    {"ready": true, "height": 17, "votes": true}    it is connected to a quorum and has caught up; whether it votes. One
+                                            that would vote with a seat that the genesis lacks adds "may_vote": true
     {"error": "...", "code": "..."}         it could not start, or had to stop
     {"stats": {"height": 17, ...}}          the answer to "stats"
     {"standing": {"height": 17, "block": "<hex>", "at_rest": true}}    the answer to "standing"
+    {"sessions": {"<key hex>": "<name>", ...}}    the answer to "sessions"
     {"closed": {"height": 17, "block": "<hex>"}}    the answer to "close": everything that was final is on the disk
 
 The node accepts, one JSON object a line:
 
     {"peers": {"<key hex>": ["127.0.0.1", 40124], ...}}      where the others are; may come again, kept in config.json
     {"shun": ["<key hex>", ...]}                             no sessions with these, until other ones are named
-    {"trouble": {"delays_ms": {"<name>": 20}, "bandwidth_mbit": 5}}    faults of links on top of the manifest, instead
+    {"trouble": {"delays_ms": {"<name>": 20}, "losses": {"<name>": 0.05}, "bandwidth_mbit": 5}}
+                                                             faults of links on top of the manifest, instead
                                                              of those that were told before; {} ends them
     {"skew_ms": -500}                                        how wrong the node's clock is to be
     {"skip_ms": [1790000000000, 1790086400000]}              the clock jumps over this period: run its tasks on time
     {"stats": true}                                          report what was used so far
     {"standing": true}                                       report where it stands, and whether anything is unfinished
+    {"sessions": true}                                       report the nodes that are connected
     {"close": true}                                          let go of sockets and files, and wait
-    {"open": 40123}                                          start anew from the files, at this port if it is free
+    {"open": 40123, "skew_ms": 0}                            start from the files, at this port if it is free, with a
+                                                             clock that has this skew from its first moment
 
+A node with a command pipe also keeps ``validators.json`` up to date (``directory/validators_file.py``).
 When the command pipe closes, the parent is gone and the node stops, so it is never orphaned.
 """
 
@@ -30,12 +36,15 @@ from __future__ import annotations
 import json
 import os
 import socket
+import time
+from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any, Final
 
 import trio
 
 from p2pledger.engine.directory.config import ServerConfig, peers_of, write_config
+from p2pledger.engine.directory.validators_file import record_validators
 from p2pledger.engine.network.topology import Trouble
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
@@ -63,26 +72,41 @@ class Reporter:
 
 
 async def run_by_orders(
-    config: ServerConfig, reporter: Reporter, orders: trio.abc.ReceiveStream | None, stop: trio.Event
+    config: ServerConfig,
+    reporter: Reporter,
+    orders: trio.abc.ReceiveStream | None,
+    stop: trio.Event,
+    *,
+    is_closed: bool = False,
 ) -> None:
-    """Runs a node until ``stop`` is set; the end of ``orders`` sets it. Errors are those of ``serve``, in groups."""
-    node = _OrderedNode(config, reporter, stop)
+    """Runs a node until ``stop`` is set; the end of ``orders`` sets it. Errors are those of ``serve``, in groups.
+
+    ``is_closed``: the node starts only with the order ``open``.
+    """
+    node = _OrderedNode(config, reporter, stop, has_parent=orders is not None)
+    if is_closed:
+        node.takes_orders.set()
+    else:
+        node.opening.set()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(node.hear_stop)
         if orders is not None:
             nursery.start_soon(node.take, orders)
-        while not stop.is_set():
-            await node.serve()
+        while True:
             await node.opening.wait()
+            if stop.is_set():
+                break
             node.opening = trio.Event()
+            await node.serve()
         nursery.cancel_scope.cancel()
 
 
 class _OrderedNode:
     """One server after the other on the files of a node: each lasts until it is closed."""
 
-    def __init__(self, config: ServerConfig, reporter: Reporter, stop: trio.Event) -> None:
+    def __init__(self, config: ServerConfig, reporter: Reporter, stop: trio.Event, *, has_parent: bool) -> None:
         self._config = config
+        self._has_parent = has_parent
         self._reporter = reporter
         self._stop = stop
         self._served = config
@@ -92,8 +116,10 @@ class _OrderedNode:
         """The server is to end."""
         self.opening = trio.Event()
         """There is to be another one, or none ever again."""
-        self._listens = trio.Event()
-        """Orders that come before wait."""
+        self.takes_orders = trio.Event()
+        """Orders wait while the server starts."""
+        self._first_skew_ms = 0.0
+        """The skew of the time on which the server's clock runs. Later skews count from it."""
         self._writing = trio.Lock()
 
     async def hear_stop(self) -> None:
@@ -105,7 +131,7 @@ class _OrderedNode:
         async with trio.open_nursery() as nursery:
 
             async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:
-                await serve(self._served, task_status=task_status)
+                await serve(self._served, unix_time=self._unix_time, echo=self._heard, task_status=task_status)
                 nursery.cancel_scope.cancel()
 
             async def close_when_asked() -> None:
@@ -117,18 +143,33 @@ class _OrderedNode:
 
             nursery.start_soon(close_when_asked)
             server = await nursery.start(run)
-            self._reporter.tell(port=server.port, pid=os.getpid())
             self._server = server
-            self._listens.set()
+            self._record_validators()
+            self._reporter.tell(port=server.port, pid=os.getpid())
+            self.takes_orders.set()
             height = await server.wait_ready()
             async with self._writing:  # Who is ready has kept what it was told.
                 pass
-            self._reporter.tell(ready=True, height=height, votes=server.votes)
+            later = {"may_vote": True} if server.may_vote and not server.votes else {}
+            self._reporter.tell(ready=True, height=height, votes=server.votes, **later)
         self._closing = trio.Event()
         if self._server is not None and not self._stop.is_set():
             standing = self._server.standing()
             self._server = None
+            self._config = replace(self._config, peers=())  # The others open as well, and their ports come later.
             self._reporter.tell(closed=asdict(standing))
+
+    def _unix_time(self) -> float:
+        return time.time() + self._first_skew_ms / 1_000
+
+    def _heard(self, level: str, event: str, fields: object) -> None:
+        if event == "epoch":
+            self._record_validators()
+
+    def _record_validators(self) -> None:
+        if self._has_parent and self._server is not None and (validators := self._server.validators()):
+            with suppress(OSError):  # The store reports a failing disk.
+                record_validators(self._config.directory, validators)
 
     async def take(self, orders: trio.abc.ReceiveStream) -> None:
         unread = bytearray()
@@ -138,7 +179,7 @@ class _OrderedNode:
                 while (end := unread.find(b"\n")) >= 0:
                     line = bytes(unread[:end])
                     del unread[: end + 1]
-                    await self._listens.wait()
+                    await self.takes_orders.wait()
                     try:
                         await self._obey(line)
                     except (ValueError, TypeError, AttributeError, P2PLedgerError, OSError) as error:
@@ -154,10 +195,10 @@ class _OrderedNode:
         server = self._server
         if server is None:
             if "open" in order:
-                # The others open as well: where they are comes when all of them listen.
-                port = _free(self._config.listen_host, int(order["open"]))
-                self._served = replace(self._config, listen_port=port, peers=())
-                self._listens = trio.Event()
+                config, port = self._config, int(order["open"])
+                self._served = replace(config, listen_port=_free(config.listen_host, port)) if port else config
+                self._first_skew_ms = float(order.get("skew_ms", 0))
+                self.takes_orders = trio.Event()
                 self.opening.set()
             return
         if "peers" in order:
@@ -173,11 +214,13 @@ class _OrderedNode:
         if "skip_ms" in order:
             server.skip_time(*map(int, order["skip_ms"]))
         if "skew_ms" in order:
-            server.skew(float(order["skew_ms"]))
+            server.skew(float(order["skew_ms"]) - self._first_skew_ms)
         if "stats" in order:
             self._reporter.tell(stats=asdict(server.stats()))
         if "standing" in order:
             self._reporter.tell(standing=asdict(server.standing()))
+        if "sessions" in order:
+            self._reporter.tell(sessions={key.hex(): name for key, name in server.connected_nodes().items()})
         if "close" in order:
             self._closing.set()
 
@@ -196,4 +239,5 @@ def _trouble_of(values: dict[str, Any]) -> Trouble:
     return Trouble(
         {str(name): round(1_000 * float(delay_ms)) for name, delay_ms in values.get("delays_ms", {}).items()},
         None if rate_mbit is None else round(125_000 * float(rate_mbit)),
+        {str(name): float(loss) for name, loss in values.get("losses", {}).items()},
     )

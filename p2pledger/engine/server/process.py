@@ -1,4 +1,4 @@
-"""``python -m p2pledger.server DIRECTORY [--ready-fd N] [--control-fd M] [--index]``: one node as a process.
+"""``python -m p2pledger.server DIRECTORY [--ready-fd N] [--control-fd M [--closed]] [--index]``: one node.
 
 What it tells on the ready descriptor, and takes on the control descriptor: ``control_pipe.py``.
 
@@ -55,13 +55,13 @@ def prepare_process() -> None:
     timer.start()
 
 
-async def _run(config: ServerConfig, reporter: Reporter, control: int | None) -> None:
+async def _run(config: ServerConfig, reporter: Reporter, control: int | None, is_closed: bool) -> None:
     orders = None if control is None else trio.lowlevel.FdStream(control)
     async with trio.open_nursery() as nursery:
         # Before the node starts, so that a signal at any time ends it in good order.
         stop = trio.Event()
         await nursery.start(_hear_signals, stop, control is not None)
-        await run_by_orders(config, reporter, orders, stop)
+        await run_by_orders(config, reporter, orders, stop, is_closed=is_closed)
         nursery.cancel_scope.cancel()
 
 
@@ -90,7 +90,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")
     parser.add_argument("--control-fd", type=int, help="a descriptor to read commands from; closing it stops the node")
     parser.add_argument("--index", action="store_true", help="keep a history index beside the node, from now on")
+    parser.add_argument("--closed", action="store_true", help="wait for the command 'open' before starting")
     options = parser.parse_args(arguments)
+    if options.closed and options.control_fd is None:
+        parser.error("--closed needs --control-fd")
     reporter = Reporter(options.ready_fd)
     try:
         prepare_process()
@@ -98,7 +101,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if options.index and not config.index:
             config = replace(config, index=True)
             write_config(config)
-        trio.run(partial(_run, config, reporter, options.control_fd))
+        trio.run(partial(_run, config, reporter, options.control_fd, options.closed))
     except P2PLedgerError as error:
         return _explain(error, reporter)
     except BaseExceptionGroup as group:

@@ -10,6 +10,7 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.network.effects import Effect, Event, Identity, ProbeWanted
+from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.topology import Trouble
 from p2pledger.engine.network.transport import Address, Counters, Sessions
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -17,6 +18,7 @@ from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
 
@@ -89,7 +91,7 @@ class RunningServer:
     """A node that listens. ``port`` is the real one; ``wait_ready`` returns when it is connected and caught up.
 
     ``votes``: it may take part in consensus from the genesis on, and knows what it voted. A node that lost its vote log
-    only observes.
+    only observes. ``may_vote``: it votes whenever it has a seat, also one that it gets later.
     """
 
     def __init__(
@@ -104,7 +106,7 @@ class RunningServer:
         shaper: Shaper,
     ) -> None:
         self.port = port
-        self.votes = votes
+        self.votes = self.may_vote = votes
         self._clock = clock
         self._shaper = shaper
         self._peer = peer
@@ -154,6 +156,15 @@ class RunningServer:
 
     def standing(self) -> Standing:
         return Standing(self._peer.final_height, self._peer.status().final_block.hex(), self._peer.at_rest)
+
+    def validators(self) -> Validators | None:
+        """Return the validators in force; None for a peer that ``make_peer`` has replaced."""
+        return self._peer.node.validators if isinstance(self._peer, Peer) else None
+
+    def connected_nodes(self) -> dict[bytes, str]:
+        """Return the names of the nodes that have a session with this one, by key."""
+        sessions = self._peer.nodes if isinstance(self._peer, Peer) else {}
+        return {key: session.identity.name for key, session in sessions.items()}
 
     def stats(self) -> Stats:
         counters: Counters = self._sessions.counters

@@ -267,6 +267,7 @@ class _Node:
                 journal.write("info", "listening", (("host", self.config.listen_host), ("port", port)))
                 votes = self._may_produce and self.store.may_vote
                 running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)
+                running.may_vote = self.store.may_vote and not self.config.read_only
                 if attendant is not None:
                     await attendant.start(nursery, running)
                 task_status.started(running)

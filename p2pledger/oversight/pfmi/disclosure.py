@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.client.access.consortium import load_genesis
+from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.pfmi import organisation, settlement
@@ -103,7 +104,8 @@ def disclose(
     with closing(Past.wait_beside(folder_of(Path(directory), node), _PATIENCE_S)) as past:
         if past.catch_up(_PATIENCE_S) > past.index.height:
             raise P2PLedgerError("the index is behind its node", hint="Let the node run", code="index_behind")
-        return disclosure_of(past, height_of(past, str(at)), str(since), answers)
+        height = height_of(past, str(at), clocks_ahead_ms(Path(directory)))
+        return disclosure_of(past, height, str(since), answers)
 
 
 def disclosure_of(past: Past, height: int, since: str, answers: Mapping[str, str]) -> Disclosure:

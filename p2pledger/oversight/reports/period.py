@@ -35,14 +35,15 @@ def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
     return max(0, min(after, until)), until
 
 
-def height_of(past: Past, text: str) -> int:
+def height_of(past: Past, text: str, ahead_ms: int = 0) -> int:
     """Return the block for a height, a time or the end of a day; the newest block for an empty text.
 
     Raises InvalidInput ``bad_time`` for one that has not come yet, whereas a period may end in the future.
+    ``ahead_ms`` is how far a development cluster's clocks are ahead of the machine's.
     """
     is_time, number = _bound(past, text, is_end=True)
     newest = past.index.height
-    now_ms = max(time.time_ns() // 1_000_000, past.index.time_at(newest) or 0)  # A cluster's clock can be ahead.
+    now_ms = max(time.time_ns() // 1_000_000 + ahead_ms, past.index.time_at(newest) or 0)
     if number > (now_ms if is_time else newest):
         what = "in the future" if ":" in text else "a day that has not ended" if is_time else f"after height {newest}"
         raise InvalidInput(f"{text} is {what}", hint=f"The newest block has height {newest}", code="bad_time")

@@ -38,6 +38,8 @@ class Answers:
     settings: Settings
     names: Names
     may_see: Callable[[Message], bool] = lambda message: True
+    ahead_ms: int = 0
+    """How far the clocks of a development cluster are ahead of the machine's."""
 
     async def status(self, text: str, account: bytes = b"") -> bytes:
         """A sese.024. A message that has not entered gets its rejection."""
@@ -61,7 +63,7 @@ class Answers:
         if told.calendar:
             before = (int.from_bytes(calendar_key(told.calendar)) - 1).to_bytes(16)
             calendar = CalendarRow.decode((await client.rows(int(Table.CALENDARS), after=before, limit=1)).lines[0][1])
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = time.time_ns() // 1_000_000 + self.ahead_ms
         if isinstance(client, Earlier):
             now_ms = max(client.of.time_ms, min(client.of.asked_ms, now_ms))
         elif height := (await client.status()).final_height:

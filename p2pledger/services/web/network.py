@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from p2pledger import __version__
+from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import EvidenceRow, Register, ValidatorsRow
 from p2pledger.primitives.deferred import dataclass
@@ -21,7 +22,7 @@ __all__ = ["RESOURCES"]
 class Status:
     """``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
     members read only their own business. ``all_because`` is the reason why you may read everything, or empty.
-    ``reader`` is the name in your token."""
+    ``reader`` is the name in your token. The ledger's clock differs from the server's only in a development cluster."""
 
     network: str
     network_id: bytes
@@ -35,6 +36,7 @@ class Status:
     is_closed: bool
     all_because: str
     reader: str
+    ledger_now_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +92,7 @@ class NetworkAnswer:
 def status(look: Look) -> Status:
     """The status of the network and of this node."""
     genesis, told = look.past.genesis, look.view("readers")
+    now_ms = time.time_ns() // 1_000_000
     return Status(
         genesis.name,
         genesis.network_id,
@@ -99,10 +102,11 @@ def status(look: Look) -> Status:
         look.node,
         __version__,
         look.past.finals.newest(),
-        time.time_ns() // 1_000_000,
+        now_ms,
         told.is_closed,
         told.all_because,
         look.scope.name,
+        now_ms + clocks_ahead_ms(look.directory),
     )
 
 

@@ -20,7 +20,7 @@ export default async function ({ signal }) {
   const readBlocks = async () => (await get("blocks", { limit: PLOTTED })).lines;
   const readActivity = () => get("validators/activity", { limit: 30 });
   let [status, latest, activity] = await Promise.all([get("status"), readBlocks(), readActivity()]);
-  let quietSince = Date.now() - (at() ? 0 : Math.max(0, Date.parse(status.now_at) - Date.parse(latest[0].time)));
+  let quietSince = Date.now() - (at() ? 0 : Math.max(0, Date.parse(status.ledger_now_at) - Date.parse(latest[0].time)));
   const [numbers, plot, list] = [h("div", {}), h("div", {}), h("div", {})];
   const draw = () => {
     renew(numbers, pulse(latest, Date.now() - quietSince, status, activity));

@@ -1,0 +1,61 @@
+"""The nodes that ``cluster add`` has added to a cluster's directory.
+
+A folder in ``nodes/`` is that of an added node if it has ``added.json``. The folder is filled in ``spare/`` and then
+renamed, so a node is in the cluster wholly or not at all. A restore to a time before its addition moves it back there,
+where its key stays for later snapshots.
+"""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.directory.signed_files import bytes_of
+from p2pledger.engine.storage.files import read_bounded, write_durably
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.text.saved_text import json_of
+
+_FILE: Final = "added.json"
+_SCHEMA: Final = "p2pledger.cluster.added/1"
+
+
+@dataclass(frozen=True, slots=True)
+class AddedNode:
+    """``key`` is its public node key. ``is_observer``: it is read-only, and not meant to get a seat."""
+
+    key: bytes
+    is_observer: bool
+
+    def save(self, folder: Path) -> None:
+        values = {"schema": _SCHEMA, "key": self.key.hex(), "is_observer": self.is_observer}
+        write_durably(folder / _FILE, f"{json.dumps(values, indent=2)}\n".encode())
+
+
+def spare_directory(directory: Path, name: str) -> Path:
+    """Return the folder of a node that is not in the cluster at present."""
+    return directory / "spare" / name
+
+
+def added_nodes(directory: Path) -> dict[str, AddedNode]:
+    """Return the added nodes of a cluster or a snapshot, ordered by name. BadConfiguration for a damaged record."""
+    return {path.parent.name: _load(path) for path in sorted(directory.glob(f"nodes/*/{_FILE}"))}
+
+
+def cluster_nodes(directory: Path, genesis: Genesis) -> dict[str, Validator]:
+    """Return the name and key of each founder and added node, whether it has a seat at present or not."""
+    added = {name: Validator(node.key, 1, name) for name, node in added_nodes(directory).items()}
+    return {seat.name: seat for seat in genesis.validators} | added
+
+
+def _load(path: Path) -> AddedNode:
+    try:
+        values = json_of(read_bounded(path), str(path), "record of an added node", error=BadConfiguration)
+        if values["schema"] != _SCHEMA:
+            raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
+        return AddedNode(bytes_of(values["key"], 32), bool(values["is_observer"]))
+    except (OSError, KeyError, TypeError, ValueError) as error:
+        raise BadConfiguration("the record of an added node cannot be read", where=str(path), why=str(error)) from None

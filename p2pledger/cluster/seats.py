@@ -1,0 +1,90 @@
+"""The validators that a cluster's network has at present. Votes change them, so the genesis does not tell.
+
+A validator is *external* if the cluster does not run its node, as when an institution has joined by invitation.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from contextlib import closing, suppress
+from dataclasses import replace
+from pathlib import Path
+
+from p2pledger.client.access.added_nodes import cluster_nodes
+from p2pledger.client.access.consortium import node_directory
+from p2pledger.client.access.directory import NodeState
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.directory.validators_file import load_validators
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.validators import Validator, Validators
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+
+
+def recorded_validators(genesis: Genesis, folders: Iterable[Path]) -> Validators:
+    """Return the newest set that one of these nodes has recorded, or else the founders."""
+    return _newest(map(load_validators, folders)) or genesis.validator_set
+
+
+def external_validators(validators: Validators, own_keys: Iterable[bytes]) -> list[Validator]:
+    own = set(own_keys)
+    return sorted((seat for seat in validators.members if seat.key not in own), key=lambda seat: seat.name)
+
+
+def with_seats(nodes: Iterable[NodeState], validators: Validators) -> tuple[NodeState, ...]:
+    """Return the states with the nodes that have no seat marked as observers."""
+    return tuple(
+        node
+        if validators.signer_of(bytes.fromhex(node.key)) is not None
+        else replace(node, role="observer", votes=node.votes and False)
+        for node in nodes
+    )
+
+
+def refuse_external(external: Iterable[Validator], what: str) -> None:
+    """Raise InvalidInput ``external_validator``, which says ``what``, if there is any."""
+    if names := ", ".join(seat.name or seat.key.hex()[:16] for seat in external):
+        raise InvalidInput(
+            what,
+            why=f"the cluster does not run these validators: {names}",
+            hint="Vote them out and stop them. 'p2pledger cluster add' adds a validator that the cluster runs",
+            code="external_validator",
+        )
+
+
+def refuse_stored_external(directory: Path, genesis: Genesis, what: str) -> None:
+    """Like ``refuse_external``, for a snapshot or a cluster that does not run."""
+    nodes = cluster_nodes(directory, genesis)
+    folders = [node_directory(directory, name) for name in nodes]
+    validators = _newest(map(load_validators, folders)) or _newest(_replayed(genesis, folder) for folder in folders)
+    if validators is not None:
+        refuse_external(external_validators(validators, (seat.key for seat in nodes.values())), what)
+
+
+def _newest(sets: Iterable[Validators | None]) -> Validators | None:
+    return max(filter(None, sets), key=lambda validators: validators.epoch, default=None)
+
+
+def _replayed(genesis: Genesis, folder: Path) -> Validators | None:
+    """Compute the set from a store of an earlier release, which recorded none. None if it cannot be read."""
+    from p2pledger.engine.node.epochs import Epochs
+    from p2pledger.engine.node.replay import replay
+    from p2pledger.engine.server.archive import StoreArchive, recovery_of
+    from p2pledger.engine.server.journal import Journal
+    from p2pledger.engine.server.snapshots import with_snapshot
+    from p2pledger.engine.storage.snapshots import Snapshots
+    from p2pledger.engine.storage.store import Store
+
+    epochs, network_id = Epochs(genesis), genesis.network_id
+    if epochs.is_endless:
+        return genesis.validator_set
+    with (
+        suppress(P2PLedgerError),
+        Store.read(folder, network_id=network_id, node_key=None, name="a cluster that is restored") as store,
+        closing(Journal(Path(os.devnull), level="critical")) as journal,
+    ):
+        snapshots = Snapshots(folder / SNAPSHOTS_FOLDER, network_id=network_id)
+        chain, _ = replay(genesis, StoreArchive(store), with_snapshot(store, snapshots, recovery_of(store), journal))
+        assert chain.root.outcome is not None
+        return epochs.validators(chain.root.outcome.version, epochs.after(chain.root.block.height))
+    return None

@@ -1,0 +1,68 @@
+"""Reads the durations, dates and times that users give to a cluster."""
+
+from __future__ import annotations
+
+import re
+from datetime import date, timedelta
+from typing import Final
+
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import DAY_MS, day_of_text, time_text
+from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_times import read_day, read_time
+
+_UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "m": 60_000, "h": 3_600_000, "d": DAY_MS, "w": 7 * DAY_MS}
+_PART: Final = rf"([0-9]{{1,15}}) ?({'|'.join(_UNITS_MS)}) ?"
+_MIN_DATE: Final = "1971-01-01"
+_MAX_DATE: Final = "2200-01-01"
+"""A clock never goes back, so a mistyped year must not reach the end of the calendar."""
+_MOMENTS: Final = "a date such as 2027-03-02, or a time such as 2027-03-02T17:00+08:00"
+
+
+def duration_ms(when: str | timedelta | date) -> int | None:
+    """Return the length of a timedelta or of a text such as ``1d12h``, and None for anything else."""
+    if isinstance(when, timedelta):
+        return when // timedelta(milliseconds=1)
+    if not re.fullmatch(rf"\+?(?:{_PART})+", text := _text(when)):
+        return None
+    return sum(int(count) * _UNITS_MS[unit] for count, unit in re.findall(_PART, text))
+
+
+def moment_ms(when: str | timedelta | date, *, or_duration: bool = True) -> int:
+    """Return the Unix time of a time with its offset, or of the start of a day in UTC. InvalidInput ``bad_time``.
+
+    ``or_duration``: the error says that the caller would also take a duration.
+    """
+    text = _text(when)
+    try:
+        if text.isdecimal():
+            raise ValueError("it has no unit" if or_duration else "it is a plain number")
+        return read_time(text) if ":" in text else read_day(text) * DAY_MS
+    except ValueError as error:
+        what = f"{text[:80]!r} is not a {'duration' if or_duration else 'date'} or a time"
+        hint = f"Write {'a duration such as 90m or 1d12h, ' * or_duration}{_MOMENTS}"
+        raise InvalidInput(what, why=str(error)[:200], hint=hint, code="bad_time") from None
+
+
+def start_ms(when: str | date) -> int:
+    """Return the time at which a new ledger is to start. InvalidInput ``bad_time``."""
+    time_ms = moment_ms(when, or_duration=False)
+    if not day_of_text(_MIN_DATE) * DAY_MS <= time_ms <= day_of_text(_MAX_DATE) * DAY_MS:
+        raise InvalidInput(f"a ledger starts between {_MIN_DATE} and {_MAX_DATE}", code="bad_time")
+    return time_ms
+
+
+def target_ms(when: str | timedelta | date, now_ms: int) -> int:
+    """Return the time to which the clocks are to advance. InvalidInput ``bad_time``, also for a time in the past."""
+    by_ms = duration_ms(when)
+    time_ms = moment_ms(when) if by_ms is None else now_ms + by_ms
+    if time_ms < now_ms:
+        why = f"the cluster's time is {time_text(now_ms)}"
+        raise InvalidInput("the clocks cannot go back", why=why, hint="Restore a snapshot instead", code="bad_time")
+    if time_ms > day_of_text(_MAX_DATE) * DAY_MS:
+        raise InvalidInput(f"the clocks cannot go beyond {_MAX_DATE}", code="bad_time")
+    return time_ms
+
+
+def _text(when: str | timedelta | date) -> str:
+    return narrow(when.isoformat() if isinstance(when, date) else str(when)).strip()

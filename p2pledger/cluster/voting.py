@@ -1,0 +1,89 @@
+"""Proposes a change to a cluster's network, and votes for it with the keys that the cluster holds."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+import trio
+
+from p2pledger.client.api.deliveries import Intent
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.market.changes import Change
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
+from p2pledger.primitives.text.dates import time_text
+
+_POLL_S: Final = 0.05
+_MAX_TIME_LOCK_MS: Final = 60_000
+"""Nobody wants to wait for a longer one."""
+_NO_LIMIT_S: Final = float("inf")
+
+
+class Voters:
+    """``ledger`` has the voters' keys. The member ``proposer`` proposes, and pays all fees.
+
+    The caller sets the time limit.
+    """
+
+    def __init__(self, ledger: Ledger, proposer: str) -> None:
+        self._ledger, self._client = ledger, ledger.client
+        self.proposer = proposer
+
+    async def pending(self, change: Change) -> bytes:
+        """Return the identifier of a pending proposal whose only option has this change, or else nothing."""
+        after = 0
+        while True:
+            page = (await self._client.proposals(after=after)).statement
+            for line in page.lines:
+                if line.status.is_pending:
+                    options = (await self._client.proposal(line.number)).statement.options
+                    if len(options) == 1 and change.encode() in options[0].changes:
+                        return line.id
+            if not (after := page.next):
+                return b""
+
+    async def propose(self, title: str, changes: Sequence[Change]) -> bytes:
+        """Return the identifier of a new proposal. Raises ``Refused``."""
+        option = Option("yes", tuple(change.encode() for change in changes))
+        proposal = Propose(account_named(self.proposer), os.urandom(16), title, (option,))
+        payer, keypairs = await self._ledger.signing([proposal])
+        (await self._client.transact([proposal], payer, keypairs, timeout_s=_NO_LIMIT_S)).check()
+        return proposal.id
+
+    async def enact(self, identifier: bytes) -> ProposalLine:
+        """Cast the missing votes, and wait until the proposal is enacted.
+
+        Raises P2PLedgerError ``proposal_pending`` if it waits for other voters or a long time lock, and
+        ``proposal_failed`` if it has ended otherwise.
+        """
+        told = (await self._client.proposal(identifier=identifier)).statement
+        votes: list[Intent] = []
+        for voter in told.voters if told.proposal.status is ProposalStatus.OPEN else ():
+            if voter.ranking is None:
+                vote = CastVote(voter.account, identifier, (1,))
+                with suppress(InvalidInput):  # Its key is not here.
+                    votes.append(Intent([vote], *await self._ledger.signing([vote], payer=self.proposer)))
+        if votes:  # Those that come after the decision are refused, so only the proposal tells the result.
+            await self._client.carry_out(votes, _NO_LIMIT_S)
+        while True:
+            told = (await self._client.proposal(identifier=identifier)).statement
+            line = told.proposal
+            if line.status is ProposalStatus.ENACTED:
+                return line
+            what = f"proposal {line.number} ({line.title})"
+            if line.status is ProposalStatus.OPEN:
+                missing = ", ".join(voter.name for voter in told.voters if voter.ranking is None)
+                hint = f"Repeat this after their votes: p2pledger network proposal vote {line.number} yes --by NAME"
+                why = f"the cluster cannot vote for {missing}"
+                raise P2PLedgerError(f"{what} needs more votes", why=why, hint=hint, code="proposal_pending")
+            if line.status is not ProposalStatus.ACCEPTED:
+                raise P2PLedgerError(f"{what} is {line.status}", why=line.why, code="proposal_failed")
+            if line.unlocked_ms > await self._ledger.clock_ms() + _MAX_TIME_LOCK_MS:
+                hint = f"Repeat this after: p2pledger cluster advance {time_text(line.unlocked_ms)}"
+                raise P2PLedgerError(f"{what} waits for its time lock", hint=hint, code="proposal_pending")
+            await trio.sleep(_POLL_S)
