@@ -1097,6 +1097,29 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
         )),
     ),
+    140: (  # open_channel
+        (6, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 48),
+            ("list", 0, 32, True, ("bytes", 32, 32)),
+            ("list", 0, 32, True, ("bytes", 32, 32)),
+        )),
+    ),
+    141: (  # append_entry
+        (6, 0, (
+            ("bytes", 32, 32),
+            ("bytes", 32, 32),
+            ("text", 1, 48),
+            ("bytes", 0, 32768),
+            ("bytes", 0, 64),
+        )),
+    ),
+    142: (  # close_channel
+        (6, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 48),
+        )),
+    ),
     161: (  # set_book
         (5, 0, (
             ("bytes", 32, 32),

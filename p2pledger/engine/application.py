@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 if TYPE_CHECKING:  # The package root imports this file, and must load nothing else.
     from pathlib import Path
@@ -57,6 +57,21 @@ class Effort(Enum):
     """in a worker, one query at a time for each client"""
     TRIAL = auto()
     """in a worker, one query at a time for all clients, because it runs code that a client has chosen"""
+
+
+class LogHead(NamedTuple):
+    """The row that commits to a proved log (``network/proved_logs.py``), and where its entries are.
+
+    Each batch with an entry contains the bytes ``marker``. The log began in the block of ``first_height``, and the
+    other two heights are its last two blocks with entries, or 0.
+    """
+
+    table: int
+    key: bytes
+    marker: bytes
+    first_height: int
+    previous_height: int
+    last_height: int
 
 
 class FinalState(Protocol):
@@ -178,6 +193,17 @@ class Application(Protocol[AccessT]):
         self, header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]
     ) -> Mapping[bytes, Sequence[StreamEntry]]:
         """Return the entries that a final block adds to each stream. It is called only while clients follow some."""
+
+    def log_head(self, state: Readable, subject: bytes, access: AccessT) -> LogHead | None:
+        """Return the head of the log that the query ``log`` names. Raise NoAnswer or NotEntitled.
+
+        ``state`` may be older than that of ``access``. Return None if it lacks the log yet.
+        """
+
+    def log_entries(
+        self, head: LogHead, header: Header, batches: Sequence[core.Columns], codes: bytes
+    ) -> Sequence[bytes]:
+        """Return a log's entries in a final block, from its batches and receipts alone."""
 
     # The server
 

@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
+from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.features.confidential.legs import count_legs
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.market.index.launcher import keep_index
@@ -60,6 +61,8 @@ class _Market:
     prepare = staticmethod(queries.prepare)
     stream_named = staticmethod(streams.stream_named)
     streams = staticmethod(streams.streams)
+    log_head = staticmethod(log_head)
+    log_entries = staticmethod(log_entries)
     keep_index = staticmethod(keep_index)
 
     def execute(

@@ -13,6 +13,7 @@ from p2pledger.market.features.ballots.feature import BALLOTS
 from p2pledger.market.features.board.feature import BOARD
 from p2pledger.market.features.calendars.feature import CALENDARS
 from p2pledger.market.features.cap_table.feature import CAP_TABLE
+from p2pledger.market.features.channels.feature import CHANNELS
 from p2pledger.market.features.confidential.feature import CONFIDENTIAL
 from p2pledger.market.features.contracts.feature import CONTRACTS
 from p2pledger.market.features.corporate_actions.feature import declare_corporate_actions
@@ -77,6 +78,7 @@ CATALOGUE: Final = Catalogue(
     CROSS_LEDGER,
     RSCOIN,
     CONFIDENTIAL,
+    CHANNELS,
 )
 """All features. Each imports only from those before it. Append new ones."""
 

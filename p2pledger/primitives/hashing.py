@@ -18,6 +18,7 @@ __all__ = [
     "CROSS_SALT_TAG",
     "CROSS_TRADE_TAG",
     "DRAFT_TAG",
+    "ENTRY_TAG",
     "ENVELOPE_TAG",
     "FOUNDING_TAG",
     "GENESIS_TAG",
@@ -104,6 +105,7 @@ WALLET_TAG: Final = b"p2pl.wl1"
 CONSENT_TAG: Final = b"p2pl.cs1"
 GOSSIP_NETWORK_TAG: Final = b"p2pl.gn1"
 ENVELOPE_TAG: Final = b"p2pl.gs1"
+ENTRY_TAG: Final = b"p2pl.en1"
 
 ZERO_HASH: Final = bytes(32)
 

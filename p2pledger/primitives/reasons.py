@@ -267,6 +267,8 @@ class Reason(IntEnum):
     LEG_EXPIRED = 477, "The leg has expired."
     MARKET_STOPPED = 490, "Regulators have stopped the whole market. Send it again when the stop has ended."
     STAKE_NEEDED = 491, "The chain could stall without this stake."
+    UNKNOWN_CHANNEL = 500, "The channel does not exist, or the author is not one of its writers."
+    BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."
 
     @property
     def is_of_receipts(self) -> bool:

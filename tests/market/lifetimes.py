@@ -61,6 +61,7 @@ DELETED_WHEN_FINISHED = {
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",
     "confidential": "NoteRow Income PoolFreeze",
     "cross_ledger": "Awaiting OpenTradeOf Usage Refusal",
+    "channels": "ChannelRow",
     "faults": "Parked ParkedFor Backlog",
 }
 """Their rules delete them, with or without retention."""

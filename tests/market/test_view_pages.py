@@ -84,6 +84,7 @@ SINGLE = {
     "program_read program_receipt program_simulation program_trace",
     "one trade, the trades in the question, or at most 64 links": "cross_trade trade_votes ledger_links",
     "one vote with its count": "vote",
+    "at most 64 channels": "channels",
     "one pool or note": "note pool",
     "one period, and entries from a number on (rscoin/test_rules.py)": "rscoin rscoin_entries rscoin_monies",
     "one grant, certificate or sale, or the terms of one share": "grant_vesting share_certificate sale restrictions",
@@ -200,7 +201,8 @@ def market():
     write(world, lambda books: add_rare_rows(books, world.place, trades[0]))
     write(world, lambda books: add_ballots(books, vote.id))
     values = {
-        **dict.fromkeys(("party", "subject", "member", "who"), ALICE), "reader": account("regulator"), "account": POOL,
+        **dict.fromkeys(("party", "subject", "member", "who", "owner"), ALICE),
+        "reader": account("regulator"), "account": POOL,
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",

@@ -20,6 +20,7 @@ from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.proofs import prove, shown_by
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.engine.network.contents import transactions_told
+from p2pledger.engine.network.proved_logs import LOG, prepare_log
 from p2pledger.engine.network.storage_queries import CHUNK_US, chunk_told, storage_told, turns_told
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Answer, Query
@@ -45,7 +46,7 @@ if not TYPE_CHECKING:
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
-_HEAVY: Final = ("transactions", "snapshot")
+_HEAVY: Final = ("transactions", "snapshot", LOG)
 """Queries whose answers read a whole block, or from the disk."""
 _REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned)
 FAILED: Final = "failed"
@@ -332,8 +333,9 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
         return (lambda: answered(query, lambda: chunk_told(query, node, scope))), CHUNK_US
     if query.kind == "transactions":
         return _told(query, node, scope)
+    prepare = prepare_log if query.kind == LOG else node.application.prepare
     try:
-        work, cost_us = node.application.prepare(query, node, scope)
+        work, cost_us = prepare(query, node, scope)
     except _REFUSALS as error:
         refusal = _refused(query, error)
         return (lambda: refusal), 1

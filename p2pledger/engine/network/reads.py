@@ -5,7 +5,7 @@ A query about the present is answered at once while the node is current (``fresh
 is refused with the code ``stale``, unless the validators that have not confirmed the node are too few to make a block.
 
 The query ``current`` may name a height. It then waits in the same way until a later block is final, so that a client
-can follow the chain without polling.
+can follow the chain without polling. The query ``log`` waits for entries (``proved_logs.py``).
 """
 
 from __future__ import annotations
@@ -16,6 +16,8 @@ from typing import Final, TypeAlias
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import MAX_AGE_MS, PROBING_WIRE_VERSION, Freshness
+from p2pledger.engine.network.proved_logs import LOG, readiness
+from p2pledger.engine.network.queries import reader_of
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
 from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, STALE, Staleness
@@ -33,6 +35,7 @@ Finish: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
 class _Waiting:
     session: PeerSession
     query: Query
+    has_news: Callable[[], bool]
     until_ms: int
     size_bytes: int
 
@@ -67,10 +70,11 @@ class Reads:
         self._freshness.want()
         now_ms, size_bytes = self._host.now_ms, size_bytes + _QUERY_BYTES
         has_room = self._waiting_bytes + size_bytes <= _MAX_WAITING_BYTES
-        if self._is_ready(session, query) or self._freshness.failing_ms(now_ms) >= WAIT_MS or not has_room:
+        has_news = self._test_of_news(session, query)
+        if (has_news() and self._is_current(session)) or self._freshness.failing_ms(now_ms) >= WAIT_MS or not has_room:
             self._answer(session, query)
             return
-        self._waiting.append(_Waiting(session, query, now_ms + WAIT_MS, size_bytes))
+        self._waiting.append(_Waiting(session, query, has_news, now_ms + WAIT_MS, size_bytes))
         self._waiting_bytes += size_bytes
         self._host.has_news = True
 
@@ -80,17 +84,20 @@ class Reads:
             return
         waiting, self._waiting = self._waiting, []
         for each in waiting:
-            if self._is_ready(each.session, each.query) or self._host.now_ms >= each.until_ms:
+            if (each.has_news() and self._is_current(each.session)) or self._host.now_ms >= each.until_ms:
                 self._waiting_bytes -= each.size_bytes
                 self._answer(each.session, each.query)
             else:
                 self._waiting.append(each)
 
-    def _is_ready(self, session: PeerSession, query: Query) -> bool:
+    def _test_of_news(self, session: PeerSession, query: Query) -> Callable[[], bool]:
+        node = self._host.node
+        if query.kind == LOG:
+            return readiness(query, node, reader_of(node, session.key, session.identity.name))
         match query.kind, query.arguments:
-            case "current", (int(height),) if self._host.node.final_height <= height:
-                return False
-        return self._is_current(session)
+            case "current", (int(height),):
+                return lambda: node.final_height > height
+        return lambda: True
 
     def _is_current(self, session: PeerSession) -> bool:
         freshness = self._freshness

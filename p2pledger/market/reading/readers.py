@@ -322,6 +322,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "snapshot": Tells.ALL,
         "view": Tells.OWN,  # as each view declares
         "recent": Tells.OWN,
+        "log": Tells.OWN,  # and to the writers and readers of the channel
         "several": Tells.OWN,  # as each of its queries
     }
 )

@@ -310,5 +310,5 @@ OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view", "several")
 """The queries that the market answers for a node."""
 KINDS: Final = (*NODE_KINDS, *OWN_KINDS)
 """All queries of a market's node."""
-HEAVY: Final = ("supply", "view", "several", "transactions", "snapshot")
+HEAVY: Final = ("supply", "view", "several", "transactions", "snapshot", "log")
 """The queries whose answers may read the whole state, or a whole block."""

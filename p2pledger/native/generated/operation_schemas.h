@@ -1305,6 +1305,34 @@ static const struct field FIELDS_134_0[] = {
 };
 static const struct schema SCHEMAS_134[] = {{FIELDS_134_0, 5, 5, 0}, {NULL, 0, 0, 0}};
 
+/* open_channel */
+static const struct field FIELDS_140_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+    {FIELD_ASCENDING_LIST, 1, 0, 32},
+        {FIELD_BYTES, 0, 32, 32},
+};
+static const struct schema SCHEMAS_140[] = {{FIELDS_140_0, 6, 4, 0}, {NULL, 0, 0, 0}};
+
+/* append_entry */
+static const struct field FIELDS_141_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_BYTES, 0, 0, 32768},
+    {FIELD_BYTES, 0, 0, 64},
+};
+static const struct schema SCHEMAS_141[] = {{FIELDS_141_0, 6, 5, 0}, {NULL, 0, 0, 0}};
+
+/* close_channel */
+static const struct field FIELDS_142_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+};
+static const struct schema SCHEMAS_142[] = {{FIELDS_142_0, 6, 2, 0}, {NULL, 0, 0, 0}};
+
 /* set_book */
 static const struct field FIELDS_161_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2427,6 +2455,9 @@ static const struct schema *const SCHEMAS[] = {
     [132] = SCHEMAS_132,
     [133] = SCHEMAS_133,
     [134] = SCHEMAS_134,
+    [140] = SCHEMAS_140,
+    [141] = SCHEMAS_141,
+    [142] = SCHEMAS_142,
     [161] = SCHEMAS_161,
     [162] = SCHEMAS_162,
     [163] = SCHEMAS_163,

@@ -9,6 +9,7 @@ from p2pledger.primitives.market.ballots import BALLOT_OPERATIONS
 from p2pledger.primitives.market.board import BOARD_OPERATIONS
 from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS
 from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS
+from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS
 from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS
 from p2pledger.primitives.market.contracts import CONTRACT_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
@@ -71,6 +72,8 @@ MARKET_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     *FAULT_OPERATIONS,
     # Obligations, from 132.
     *OBLIGATION_OPERATIONS,
+    # Channels, from 140.
+    *CHANNEL_OPERATIONS,
     # Order books, from 161.
     *TRADING_OPERATIONS,
     # Reorganisations, from 167.

@@ -9,7 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 STALE: Final = "stale"
 OF_THE_PRESENT: Final = frozenset(
     {"current", "holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
-    | {"simulate", "check", "row", "proofs", "several", "recent"}
+    | {"simulate", "check", "row", "proofs", "several", "recent", "log"}
 )
 """The queries whose answers a later block can outdate. The others are about the past, or about the node itself."""
 _SENTENCES: Final = {

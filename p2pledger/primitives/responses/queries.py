@@ -29,6 +29,7 @@ __all__ = [
     "HoldersAnswer",
     "HoldingLine",
     "HoldingsAnswer",
+    "LogAnswer",
     "LookupAnswer",
     "LookupLine",
     "NodeStatus",
@@ -245,6 +246,23 @@ class TransactionsAnswer(Reply):
     time_ms: int
     lines: tuple[TransactionLine, ...]
     next: int
+
+
+@dataclass(frozen=True, slots=True)
+class LogAnswer(Reply):
+    """A page of a proved log. The next one begins at ``next_height``, after ``next_skip`` entries of that block.
+
+    ``proof`` shows the log's row under the first of the ``headers``, and ``finalisation`` certifies the last of them.
+    The node has pruned its blocks below ``first_height``.
+    """
+
+    proof: bytes
+    headers: tuple[bytes, ...]
+    finalisation: bytes
+    first_height: int
+    entries: tuple[bytes, ...]
+    next_height: int
+    next_skip: int
 
 
 @dataclass(frozen=True, slots=True)

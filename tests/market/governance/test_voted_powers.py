@@ -226,6 +226,7 @@ GRANTS_NO_POWER = """
     withdraw_subscription
     cancel_options exercise_options grant_options import_history issue_imported record_vesting set_option_pool
     set_share_class
+    append_entry close_channel open_channel
 """
 
 

@@ -69,6 +69,7 @@ from p2pledger.primitives.market.calendars import (
     SetCalendar,
 )
 from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS
+from p2pledger.primitives.market.channels import CHANNEL_OPERATIONS
 from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS
 from p2pledger.primitives.market.credit import CREDIT_OPERATIONS
 from p2pledger.primitives.market.cross_ledger import CROSS_LEDGER_OPERATIONS, Earmark
@@ -114,6 +115,7 @@ from tests.market.walk import (
     ballots,
     board,
     cap_table,
+    channels,
     confidential,
     cross_ledger,
     exchange,
@@ -356,6 +358,8 @@ class Room:
             return cap_table.draw(self, kind)
         if kind in BOARD_OPERATIONS:
             return board.draw(self, kind)
+        if kind in CHANNEL_OPERATIONS:
+            return channels.draw(self, kind)
         if kind in TRADING_OPERATIONS:
             return exchange.draw(self, kind)
         if kind in OFFERING_OPERATIONS:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from p2pledger.client.api.views.ballots import BallotViews
     from p2pledger.client.api.views.board import BoardViews
+    from p2pledger.client.api.views.channels import ChannelViews
     from p2pledger.client.api.views.credit import CreditViews
     from p2pledger.client.api.views.governance import GovernanceViews
     from p2pledger.client.api.views.joined import JoinedViews
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     class FeatureViews(
         BallotViews,
         BoardViews,
+        ChannelViews,
         CreditViews,
         GovernanceViews,
         JoinedViews,
@@ -41,6 +43,8 @@ else:
             "vote votes ballots voting_rights",
         "p2pledger.client.api.views.board:BoardViews":
             "board negotiations",
+        "p2pledger.client.api.views.channels:ChannelViews":
+            "channels",
         "p2pledger.client.api.views.credit:CreditViews":
             "check_trades limits",
         "p2pledger.client.api.views.governance:GovernanceViews":

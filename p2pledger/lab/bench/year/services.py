@@ -31,6 +31,7 @@ from p2pledger.primitives.market import (
     ballots,
     board,
     cap_table,
+    channels,
     confidential,
     offerings,
     restrictions,
@@ -134,6 +135,7 @@ class Services:
         features = (
             *(self._order_book, self._board, self._offering, self._campaign, self._options, self._restricted_sale),
             *(self._ballot, self._split, self._programs, self._confidential, self._link, self._rscoin, self._orders),
+            self._channel,
         )
         for hour, signers, operations in merge(*(each(day) for each in features), key=itemgetter(0)):
             yield self._business.time_ms(day, hour), {tuple(signers.split()): operations}
@@ -239,6 +241,13 @@ class Services:
         self._books.pledge(day, day + 1, _DEALER, _RESTRICTED, 10)
         self._book_sale(day, _DEALER, _INVESTOR, _RESTRICTED, 10)
         self._ask("investor", "restrictions sale sales", asset=_RESTRICTED, sale=sale.id, party=_INVESTOR)
+
+    def _channel(self, day: int) -> _Steps:
+        """A channel of a day, with one entry."""
+        yield 10, "dealer", [channels.OpenChannel(_DEALER, "journal", (_INVESTOR,))]
+        yield 11, "investor", [channels.AppendEntry(_INVESTOR, _DEALER, "journal", self._salt())]
+        yield 12, "dealer", [channels.CloseChannel(_DEALER, "journal")]
+        self._ask("dealer", "channels", owner=_DEALER)
 
     def _ballot(self, day: int) -> _Steps:
         """The holders at the end of a day vote on the next, one by proxy."""

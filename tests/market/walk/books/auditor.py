@@ -39,6 +39,7 @@ from tests.market.walk.books.admissions import FrozenStakes, StakeAmounts, undes
 from tests.market.walk.books.ballots import Ballots
 from tests.market.walk.books.board import Board
 from tests.market.walk.books.cap_table import CapTables
+from tests.market.walk.books.channels import Channels
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.customers import Customers
 from tests.market.walk.books.cycles import Cycles
@@ -73,6 +74,7 @@ class Auditor:
         self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
+        self._channels = Channels(self.counts)
         self._programs = Programs(self.counts)
         self._cap_tables = CapTables(self.counts)
         self._offerings = Offerings(self.counts)
@@ -211,6 +213,7 @@ class Auditor:
         self._findings += self._rscoin.block(block)
         self._findings += self._restrictions.block(block)
         self._findings += self._stops.block(block)
+        self._findings += self._channels.block(block, place.height, sent, outcome)
         self._findings += undescribed_issues(block, self.counts)
         if place.spec.engine in ("pos", "dpos"):
             self._findings += self._frozen_stakes.block(block)

@@ -1,0 +1,129 @@
+"""The query ``log``: entries of final blocks, with the proof of the row that commits to them.
+
+A *proved log* is a sequence of entries for which the application keeps one row, such as their count and running hash.
+The entries stay in the blocks. A reader checks them against the row, so it need not trust the node. It catches up and
+follows with the same query, which ``reads.py`` holds until the certified row has news.
+
+A block's state is certified by the next header, so entries arrive one block later than the streams of
+``stream_waits.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from p2pledger import core
+from p2pledger.engine.application import Access, LogHead, NoAnswer
+from p2pledger.engine.ledger.proofs import prove
+from p2pledger.engine.node.node import Node
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.messages import Query
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.queries import LogAnswer
+
+LOG: Final = "log"
+_MAX_BLOCKS: Final = 64
+_MAX_READ_BYTES: Final = 1_048_576
+"""A page ends after so many blocks or bytes of batches, because the main loop reads them."""
+_PAGE_BYTES: Final = 524_288
+_BYTES_A_US: Final = 8
+"""The speed of decoding a block of small entries."""
+
+
+class _Stored(NamedTuple):
+    header: Header
+    batches: list[bytes]
+    codes: bytes
+
+
+def _arguments(query: Query) -> tuple[bytes, int, int]:
+    fields = Fields(query.arguments, what="query log", count=3)
+    return fields.binary("subject", most=80), fields.integer("height", most=2**62), fields.integer("skip")
+
+
+def _certificate(node: Node) -> tuple[tuple[bytes, ...], bytes] | None:
+    """Return the headers from the final block up to a finalised one, and that finalisation."""
+    block, newest = node.final_block, node.newest_finalisation
+    if newest is not None and newest.block == block.id:
+        return (block.header.encode(),), newest.encode()
+    if own := node.archive.finalisation(block.height):
+        return (block.header.encode(),), own
+    if above := node.closing(block.height):
+        return tuple([each.header.encode() for each in (block, *map(Block.decode, above[0]))]), above[1]
+    return None
+
+
+def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
+    """Return the test of whether the answer has news. A refusal never waits, so its time reveals nothing."""
+    with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
+        subject, height, _ = _arguments(query)
+        newest = node.application.log_head(node.final_version, subject, reader)
+        if newest is not None and node.certified is not None and node.genesis.engine == "simplex":
+            state, asked_height = node.certified[0].version, node.final_height
+            head = node.application.log_head(state, subject, reader)
+            has_news = head is not None and max(head.first_height, head.last_height) >= height
+            table, key, row = newest.table, newest.key, state.get(newest.table, newest.key)
+
+            def is_ready() -> bool:
+                if not has_news and node.final_height == asked_height:
+                    return False
+                assert node.certified is not None
+                return (has_news or node.certified[0].version.get(table, key) != row) and bool(_certificate(node))
+
+            return is_ready
+    return lambda: True
+
+
+def prepare_log(query: Query, node: Node, reader: Access) -> tuple[Callable[[], LogAnswer], int]:
+    """Return the function that computes the answer, and its cost in microseconds."""
+    subject, height, skip = _arguments(query)
+    if node.genesis.engine != "simplex":
+        raise NoAnswer("wrong_engine", f"under {node.genesis.engine} blocks have no finality certificates")
+    state = node.certified[0].version if node.certified else node.final_version
+    head, certificate = node.application.log_head(state, subject, reader), _certificate(node)
+    if head is None or certificate is None or node.certified is None:
+        raise NoAnswer("not_ready", "this node has no certified state with the log yet")
+    first_height, limits = node.retention.first_height, limits_of(node.genesis.parameters)
+    blocks, end = _read_blocks(node, head, max(height, head.first_height, first_height))
+
+    def run() -> LogAnswer:
+        entries: list[bytes] = []
+        proved, size_bytes = (prove(state, head.table, head.key), *certificate, first_height), 0
+        for header, batches, codes in blocks:
+            columns = [core.scan_batch(batch, node.genesis.network_id, limits) for batch in batches]
+            for number, entry in enumerate(node.application.log_entries(head, header, columns, codes)):
+                if header.height == height and number < skip:
+                    continue
+                if size_bytes >= _PAGE_BYTES:
+                    return LogAnswer(*proved, tuple(entries), header.height, number)
+                entries.append(entry)
+                size_bytes += len(entry)
+        return LogAnswer(*proved, tuple(entries), end, 0)
+
+    return run, 100 + sum(len(batch) for each in blocks for batch in each.batches) // _BYTES_A_US
+
+
+def _read_blocks(node: Node, head: LogHead, height: int) -> tuple[list[_Stored], int]:
+    """Return the blocks of one page that may have entries, and the height at which the next page begins."""
+    blocks: list[_Stored] = []
+    size_bytes = 0
+    for _ in range(_MAX_BLOCKS):
+        if height > head.last_height or size_bytes >= _MAX_READ_BYTES:
+            break
+        if height > head.previous_height:
+            height = head.last_height
+        block = Block.decode(_kept(node.archive.final_block(height)))
+        batches = [_kept(node.batch(digest)) for digest in block.digests]
+        if any(head.marker in batch for batch in batches):
+            blocks.append(_Stored(block.header, batches, _kept(node.archive.receipts(height))))
+        height, size_bytes = height + 1, size_bytes + sum(map(len, batches))
+    return blocks, height
+
+
+def _kept(data: bytes | None) -> bytes:
+    if data is None:  # Pruning runs in another thread.
+        raise NoAnswer("not_ready", "a block of the log has just been pruned: ask again")
+    return data

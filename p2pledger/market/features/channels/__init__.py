@@ -1,0 +1,1 @@
+"""Channels: named logs whose entries the ledger orders for state machines outside it."""

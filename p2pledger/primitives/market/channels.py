@@ -1,0 +1,84 @@
+"""The operations of channels. Rules: ``features/channels/rules.py``; guide: docs/start/replication.md.
+
+A *channel* is a party's named log. The ledger orders its entries and keeps their running hash, but not the entries.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.schema import fields as f
+from p2pledger.primitives.schema.field_types import Account
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
+from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
+
+MAX_NAME_BYTES: Final = 48
+MAX_DATA_BYTES: Final = 32_768
+MAX_MEMBERS: Final = 32
+"""Of the writers, and of the readers."""
+
+_Name: TypeAlias = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
+_Members: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
+_CHANNELS: Final = ArticleTerms(60, "parties keep channels, and their writers append entries")
+
+
+@dataclass(frozen=True, slots=True)
+class OpenChannel(Operation):
+    """Opens a channel for ordered entries, or replaces the writers and readers of an open one."""
+
+    code: ClassVar[int] = 140
+    rules_version: ClassVar[int] = 6
+    article = _CHANNELS
+    command = Command("party channel open", "Open a channel, or replace its writers and readers.", after="entries")
+
+    owner: Account
+    """The party that owns the channel. It may always write and read."""
+    channel: _Name
+    """The channel's name among those of its owner."""
+    writers: _Members = ()
+    """The other accounts that may append and read entries."""
+    readers: _Members = ()
+    """The other accounts that may read entries in a closed network. In an open one everybody may."""
+
+
+@dataclass(frozen=True, slots=True)
+class AppendEntry(Operation):
+    """Appends an entry to a channel. The entry also records the transfers of its transaction."""
+
+    code: ClassVar[int] = 141
+    rules_version: ClassVar[int] = 6
+    article = _CHANNELS
+    command = Command("party channel append", "Append an entry to a channel.")
+    work = Work(700, per_byte=1)
+
+    by: Account
+    """The author: the channel's owner, or one of its writers."""
+    owner: Account
+    """The party that owns the channel."""
+    channel: _Name
+    """The channel's name."""
+    data: Annotated[bytes, f.Blob("data", 0, MAX_DATA_BYTES)]
+    """The entry's content, which the ledger does not interpret."""
+    header: Annotated[bytes, f.Blob("header", 0, 64)] = b""
+    """Further bytes for readers. Replicas use them for idempotency keys and checkpoints."""
+
+
+@dataclass(frozen=True, slots=True)
+class CloseChannel(Operation):
+    """Deletes a channel. Nodes no longer serve its entries, and its replicas stop."""
+
+    code: ClassVar[int] = 142
+    rules_version: ClassVar[int] = 6
+    article = _CHANNELS
+    command = Command("party channel close", "Delete a channel, and stop its replicas.")
+    runs_in_stop = True
+    winds_down = True
+
+    owner: Account
+    """The party that owns the channel."""
+    channel: _Name
+    """The channel's name."""
+
+
+CHANNEL_OPERATIONS: Final[tuple[type[Operation], ...]] = (OpenChannel, AppendEntry, CloseChannel)
