@@ -3,6 +3,7 @@
     python benchmarks/peer_cometbft.py                  # needs go; CometBFT is its public module, and no dependency
     python benchmarks/peer_cometbft.py --arrivals 100 poisson:500 --seconds 15 --rounds 5
     python benchmarks/peer_cometbft.py --tuned-only --programs DIR      # DIR: both programs, built earlier
+    python benchmarks/peer_cometbft.py --store          # a replicated key-value store on both sides
 
 As there: four validators on loopback, each a process with its own sockets, databases and write-ahead log on the disk.
 Transactions of the size of our trades fall due at the same moments, whatever became of those before them, and nodes
@@ -17,6 +18,9 @@ It runs with every option at its default; with ``timeout_commit = 0``, so that i
 *tuned*, where moreover its gossip pauses for 5 ms in the place of 100, and its log tells of errors alone.
 
 The last line is JSON: ``rows`` as ``p2pledger bench finality --json`` has them, each with its ``system``.
+
+With ``--store`` our side is the key-value store of ``replicated_store.py``, and CometBFT is tuned. The rows then have
+only latencies, and the exit code is 1 if our median is more than half of CometBFT's for any arrivals.
 """
 
 from __future__ import annotations
@@ -36,8 +40,12 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
+
+import trio
+from replicated_store import WRITE_BYTES, store_run
 
 from p2pledger.cli.output import listing, say
 from p2pledger.client.access.directory import usage_of
@@ -46,6 +54,7 @@ from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.machine import commit_of, cpu_model
 from p2pledger.lab.bench.runner import fresh_run
 from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.load.generator import percentile
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -234,6 +243,26 @@ def measure(plans: Sequence[Plan], peers: Mapping[str, Mapping[str, str]], progr
     return [{"system": name, **row} for rows in each for name, row in zip(runs, rows, strict=True)]
 
 
+def measure_stores(plans: Sequence[Plan], programs: Path) -> list[dict[str, Any]]:
+    """Both stores run each plan, in alternating runs. ``ratio`` is a median over that of CometBFT."""
+    merged: dict[tuple[str, str], Histogram] = {}
+    for number, plan in enumerate(plans, start=1):
+        say(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
+        ours = trio.run(store_run, plan)
+        theirs = histogram_of(cometbft_run(SETTINGS[TUNED], plan, WRITE_BYTES, programs)["latencies"])
+        for system, latencies in (OURS, ours), (TUNED, theirs):
+            merged.setdefault((plan.arrivals, system), Histogram(latencies.limit_us)).merge(latencies)
+    rows = []
+    for (arrivals, system), each in merged.items():
+        own_us, peer_us = each.percentile_us(0.5), merged[arrivals, TUNED].percentile_us(0.5)
+        rows.append(
+            {"arrivals": arrivals, "system": system, "writes": len(each), "timed_out": each.over}
+            | {"p50_ms": each.milliseconds(0.5), "p99_ms": each.milliseconds(0.99)}
+            | {"ratio": round(own_us / peer_us, 3) if own_us and peer_us else None}
+        )
+    return rows
+
+
 def table(rows: Sequence[Mapping[str, Any]]) -> str:
     def figure(name: str) -> Callable[[Mapping[str, Any]], object]:
         def shown(row: Mapping[str, Any]) -> object:
@@ -267,11 +296,12 @@ def main() -> int:
     parser.add_argument("--warmup", type=float, default=3.0, help="seconds at its beginning that do not count")
     parser.add_argument("--rounds", type=int, default=3, help="runs of each system with each arrivals")
     parser.add_argument("--tuned-only", action="store_true", help="skip CometBFT's two slower settings")
+    parser.add_argument("--store", action="store_true", help="compare key-value stores; CometBFT is tuned")
     parser.add_argument("--programs", default="", metavar="DIR", help="use the programs there, and build nothing")
     options = parser.parse_args()
     if options.rounds < 1:
         parser.error("--rounds must be positive")
-    peers = {TUNED: SETTINGS[TUNED]} if options.tuned_only else SETTINGS
+    peers = {TUNED: SETTINGS[TUNED]} if options.tuned_only or options.store else SETTINGS
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         plans = [
@@ -280,7 +310,7 @@ def main() -> int:
             for arrivals in options.arrivals
         ]
         programs, version = programs_in(options.programs)
-        rows = measure(plans, peers, programs)
+        rows = measure_stores(plans, programs) if options.store else measure(plans, peers, programs)
     except (P2PLedgerError, subprocess.CalledProcessError) as error:
         sys.exit(f"peer_cometbft: {error}")
     except KeyboardInterrupt:
@@ -288,9 +318,12 @@ def main() -> int:
     software = {"cometbft": version, "p2pledger": commit_of()}
     print(f"{cpu_model()}, {len(os.sched_getaffinity(0))} cores; CometBFT {version}, p2pledger {software['p2pledger']}")
     print("CometBFT runs its key-value store: it settles no trade and checks no signature of a client.")
-    print(table(rows))
+    if options.store:
+        print(listing(rows, *((">" * (at > 1) + name, itemgetter(name)) for at, name in enumerate(rows[0]))))
+    else:
+        print(table(rows))
     print(json.dumps({"software": software, "settings": peers, "rows": rows}))
-    return 0
+    return int(options.store and any(row["system"] == OURS and not 0 < (row["ratio"] or 0) <= 0.5 for row in rows))
 
 
 if __name__ == "__main__":

@@ -21,11 +21,11 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
     "": "_moved _reference < _core < core < primitives < engine < market < client _released < cluster < oversight"
-    " < services < lab _wrapped < sync validation < aio gossip pytest_plugin < cli < __main__",
+    " < services < lab _wrapped < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
     "engine": "ledger consensus storage signers < application < node < network < directory rpc < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",
-    "client": "programs < api < light < confidential < access",
+    "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < data pfmi < verification",
     "services": "importing fix iso20022 relay rscoin keeper < ocf venues < web",
     "lab": "load sandbox sim scenarios < demo bench < book_replay",

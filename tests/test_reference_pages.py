@@ -48,6 +48,7 @@ PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.lab.bench.tune",
     "p2pledger.lab.load.workload",
     "p2pledger.oversight.data.follow",
+    "p2pledger.replication",
     "p2pledger.services.importing",
     "p2pledger.services.ocf",
     "p2pledger.oversight.pfmi",

@@ -152,6 +152,12 @@ _PARTY: Final = _group(
         Entry("onboard", "Match or register parties; record flags and parents.", "oversight.lei:onboard"),
     ),
     _group("claim", "Issue and revoke identity claims, such as KYC."),
+    _group(
+        "channel",
+        "Order entries for replicated state machines.",
+        Entry("list", "List a party's channels.", "holdings.channels:channels"),
+        Entry("entries", "List a channel's entries, and verify them.", "holdings.channels:entries"),
+    ),
 )
 
 _ACCOUNT: Final = _group(

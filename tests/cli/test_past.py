@@ -96,6 +96,7 @@ ASKED = {
     "program show": (),  # as the next two: with the identifier of the one that is made
     "program read": (),
     "program verify": (),
+    "party channel list": ("broker-1",),
     "market board list": (BOND,),
     "market board negotiations": ("broker-1",),
 }

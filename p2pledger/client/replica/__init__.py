@@ -1,0 +1,1 @@
+"""Replicas of a program's own state machine over a channel. ``p2pledger/replication.py`` has the public names."""

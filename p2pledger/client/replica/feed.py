@@ -1,0 +1,230 @@
+"""Reads a channel's entries from any node, and releases only those that the validators have certified.
+
+A node sends entries with the proof of the channel's row, under a header that a quorum has finalised. The feed hashes
+the entries onto its own running hash. If the result and the count are those of the row, then no entry is forged,
+refused, missing or out of order. A backlog waits in a temporary file until it reaches the row.
+
+So a faulty node can only withhold. The feed leaves a node that fails, is silent or is not current, and ``watch`` makes
+it leave one that keeps it behind another node. A refusal has no proof, so it counts only if no node serves the feed,
+and about a third of them or more refuse.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import count
+from tempfile import SpooledTemporaryFile
+from typing import Final, NoReturn
+
+import trio
+
+from p2pledger.client.api.client import Client, Place, TimedOut
+from p2pledger.client.light.client import LightClient
+from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
+from p2pledger.engine.rpc.queries import failure_of, reply_of
+from p2pledger.market.features.channels.rows import ChannelRow, hash_after
+from p2pledger.market.proofs.holding_proof import proved_row
+from p2pledger.primitives.chain.blocks import Header
+from p2pledger.primitives.chain.messages import MarkedAnswer
+from p2pledger.primitives.codec import decode
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.channels import MAX_NAME_BYTES
+from p2pledger.primitives.responses.queries import LogAnswer
+
+PATIENCE_S: Final = 4.0
+"""The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
+_MAX_DOUBLINGS: Final = 5
+_PAUSE_S: Final = 0.02
+_ATTEMPTS: Final = 10
+_PAGE: Final = 256
+_MEMORY_BYTES: Final = 4 * 1_048_576
+"""A larger backlog goes to the disk."""
+_REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """Verified entries, each with the cursor after it. ``is_last``: the feed knows of no further ones."""
+
+    entries: list[tuple[Entry, Cursor]]
+    writers: tuple[bytes, ...]
+    is_last: bool
+
+
+class Feed:
+    """The entries after a cursor. It uses a session of its own, with the identity and the nodes of ``client``."""
+
+    def __init__(self, client: Client, light: LightClient, owner: bytes, channel: str, cursor: Cursor) -> None:
+        name = channel.encode(errors="replace")
+        if not 1 <= len(name) <= MAX_NAME_BYTES or b"\0" in name:
+            raise InvalidInput(f"a channel's name has 1 to {MAX_NAME_BYTES} bytes, none of them zero", code="bad_field")
+        self._client, self._light, self._channel, self._subject = client, light, channel, owner + name
+        self._cursor, self._next = cursor, (cursor.height, cursor.skip)
+        self._height = cursor.height
+        """The newest state up to which the feed has all entries."""
+        self._row = ChannelRow((), (), 0, cursor.position)
+        self._backlog = SpooledTemporaryFile[bytes](_MEMORY_BYTES)
+        """The verified records between the cursor and the row, each after its length."""
+        self._session: tuple[Place, Client] | None = None
+        self._is_fetching = False
+        self.trouble = ""
+        """Why the last node was left."""
+
+    async def read(self) -> Page:
+        """Return the next entries, or none after about two seconds. It waits for a node without a time limit."""
+        if self._cursor.position == self._row.count:
+            self._is_fetching = True
+            try:
+                await self._fetch_from_any()
+            finally:
+                self._is_fetching = False
+        entries = []
+        for _ in range(min(_PAGE, self._row.count - self._cursor.position)):
+            record = self._backlog.read(int.from_bytes(self._backlog.read(4)))
+            entries.append(self._cursor.after(record, self._row.opened_height))
+            self._cursor = entries[-1][1]
+        return Page(entries, self._row.writers, self._cursor.position == self._row.count)
+
+    async def watch(self) -> NoReturn:
+        """Ask the other nodes for their heights in turn, and leave a node that does not reach one in time."""
+        turn, patience_s = 0, PATIENCE_S
+        await trio.sleep(patience_s)
+        while True:
+            session, heard, turn = self._session, 0, turn + 1
+            if session and (others := [place for place in self._places() if place != session[0]]):
+                with trio.move_on_after(PATIENCE_S), suppress(P2PLedgerError):
+                    other = await self._client.beside(Client, others[turn % len(others)])
+                    try:
+                        heard = (await other.status()).final_height
+                    finally:
+                        other.hang_up()
+            await trio.sleep(patience_s)
+            if session and session is self._session and self._is_fetching and self._height < heard - 1:
+                session[1].hang_up()
+                patience_s *= 2  # The backlog may be long, and the next node begins it again.
+            elif self._height >= heard - 1 > 0:
+                patience_s = PATIENCE_S
+
+    def close(self) -> None:
+        self._leave()
+        self._backlog.close()
+
+    def _leave(self) -> None:
+        if self._session is not None:
+            self._session[1].hang_up()
+            self._session = None
+
+    def _places(self) -> list[Place]:
+        own = self._client.node.node_key
+        return sorted(dict.fromkeys(self._client.places()), key=lambda place: place.node_key != own)
+
+    async def _fetch_from_any(self) -> None:
+        for attempt in count():
+            growth, failures = 2 ** min(attempt, _MAX_DOUBLINGS), dict[Place, P2PLedgerError]()
+            while place := self._next_place(failures):
+                try:
+                    await self._fetch(await self._session_at(place, PATIENCE_S * growth), PATIENCE_S * growth)
+                    return
+                except P2PLedgerError as error:
+                    if self._client.is_closed:
+                        raise self._client.lost() from None
+                    self._leave()
+                    failures[place], self.trouble = error, str(error)
+            refusals = Counter(error.code for error in failures.values() if error.code in _REFUSALS)
+            if refusals.total() > max(0, len(failures) - 1) // 3:
+                raise max(failures.values(), key=lambda error: refusals[error.code])
+            await trio.sleep(_PAUSE_S * growth)
+
+    def _next_place(self, failures: dict[Place, P2PLedgerError]) -> Place | None:
+        if self._session is not None:
+            return self._session[0]
+        return next((place for place in self._places() if place not in failures), None)
+
+    async def _session_at(self, place: Place, within_s: float) -> Client:
+        if self._session is None:
+            with trio.move_on_after(within_s):
+                self._session = place, await self._client.beside(Client, place)
+        if self._session is None:
+            raise TimedOut(f"the node at {place.host}:{place.port} does not answer")
+        return self._session[1]
+
+    async def _ask(self, node: Client, place: tuple[int, int], within_s: float) -> tuple[LogAnswer, bool]:
+        """Return a node's unverified answer, and whether the node is current."""
+        seen_height = self._client.seen_height
+        with trio.move_on_after(within_s):
+            for _ in range(_ATTEMPTS):
+                answer = await node.ask_node("log", self._subject, *place)
+                if not isinstance(answer, MarkedAnswer):
+                    raise failure_of("log", answer.code or "malformed", answer.result)
+                if not answer.code:
+                    return reply_of(LogAnswer, "log", answer.result), not answer.stale
+                if answer.code != "not_ready" and not answer.stale and answer.height >= seen_height:
+                    failure = failure_of("log", answer.code, answer.result)
+                    failure.where = f"channel {self._channel}"
+                    raise failure
+                await trio.sleep(_PAUSE_S)
+        raise TimedOut(f"node {node.node.name} is silent or not current")
+
+    async def _certified_row(self, node: Client, answer: LogAnswer) -> tuple[int, ChannelRow]:
+        """Return the height of the certified state, and the channel's row in it. PeerFault if the proof fails."""
+        if not answer.headers:
+            raise PeerFault("the proof of the channel has no header", code="broken_chain")
+        last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))
+        if last.epoch > self._light.validators.epoch:
+            await self._light.sync(node)
+        header = self._light.validators.check(answer.headers, answer.finalisation).header
+        data = proved_row(header.parent_state_root, answer.proof, (ChannelRow.table, ChannelRow.key(self._subject)))
+        if data is None:
+            raise PeerFault("the proof does not show the channel", code="bad_proof")
+        return header.height - 1, ChannelRow.decode(data)
+
+    async def _fetch(self, node: Client, within_s: float) -> None:
+        """Fill the backlog up to the node's newest certified row. An error leaves the feed where it was."""
+        cursor, place = self._cursor, self._next
+        for _ in range(_ATTEMPTS):
+            answer, is_current = await self._ask(node, place, within_s)
+            height, row = await self._certified_row(node, answer)
+            if not is_current and row.count <= cursor.position:
+                raise P2PLedgerError(f"node {node.node.name} is not current", code="stale")
+            if height >= self._height:
+                break
+            await trio.sleep(_PAUSE_S)
+        else:
+            raise P2PLedgerError(f"node {node.node.name} is behind height {self._height:,}", code="node_behind")
+        self._backlog.seek(0)
+        self._backlog.truncate()
+        position, running_hash, is_pruned = cursor.position, cursor.running_hash, False
+        while cursor.opened_height in (0, row.opened_height):
+            is_pruned |= answer.first_height > max(place[0], row.opened_height)
+            for record in answer.entries[: max(0, row.count - position)]:
+                position, running_hash = position + 1, hash_after(running_hash, record)
+                self._backlog.write(len(record).to_bytes(4) + record)
+            following = answer.next_height, answer.next_skip
+            if position >= row.count or following <= place or following[0] > row.last_height:
+                break
+            answer, _ = await self._ask(node, place := following, within_s)
+        if (position, running_hash) != (row.count, row.running_hash):
+            raise self._mismatch(answer.first_height if is_pruned and position < row.count else 0)
+        self._backlog.seek(0)
+        self._row, self._height, self._next = row, height, (height + 1, 0)
+        if position == cursor.position:
+            await trio.sleep(_PAUSE_S)  # A node that never waits must not occupy the processor.
+
+    def _mismatch(self, first_height: int) -> ReplicaStopped:
+        where, position = f"channel {self._channel}", self._cursor.position
+        if first_height:
+            return EntriesPruned(
+                f"entries after position {position:,} have been pruned",
+                where=where,
+                why=f"the node keeps the blocks from height {first_height:,} on",
+                hint="Pass the export of a running replica as start_from, or connect to a node that keeps all blocks",
+            )
+        return ReplicaStopped(
+            f"the ledger's entries do not continue the replica's state at position {position:,}",
+            where=where,
+            why="the channel was closed and opened again, or the network went back to an earlier state",
+            hint="Start with an empty directory",
+            code="other_history",
+        )

@@ -1,0 +1,97 @@
+"""A replica's side of the ledger: its names, its keys and its feed. All of this runs in the ledger's Trio run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from decimal import Decimal
+from pathlib import Path
+
+from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.light.client import LightClient
+from p2pledger.client.replica.entries import Cursor
+from p2pledger.client.replica.feed import Feed
+from p2pledger.client.replica.state import COMMAND_ONCE
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.channels import AppendEntry
+from p2pledger.primitives.reasons import Reason
+
+
+@dataclass(frozen=True, slots=True)
+class Payment:
+    """A transfer from an entry's author, with values as ``Ledger.transfer`` takes them."""
+
+    target: str
+    asset: str
+    amount: str | int | Decimal
+
+
+async def proved_account(client: Client, light: LightClient, name: str) -> bytes:
+    """Return the account of a name, which the node cannot forge. Raises InvalidInput ``unknown_account``."""
+    while True:
+        try:
+            await client.party(account := await light.account(client, name))
+        except ConnectionLost:
+            await client.reconnect()
+        except RequestFailed as error:
+            if error.code != "unknown_account":
+                raise
+            raise InvalidInput(f"there is no party or account {name!r}", code=error.code) from None
+        else:
+            return account
+
+
+class Link:
+    """``light_file`` keeps the verified validator sets between runs. Raises InvalidInput ``wrong_engine``."""
+
+    def __init__(self, ledger: Ledger, channel: str, light_file: Path | None) -> None:
+        self._ledger, self._client, self._channel = ledger, ledger.client, channel
+        try:
+            self._light = LightClient(self._client.genesis, light_file)
+        except BadConfiguration:  # The file only saves time.
+            assert light_file is not None
+            with suppress(OSError):
+                light_file.unlink()
+            self._light = LightClient(self._client.genesis, light_file)
+        self.owner = self.author = b""
+        self.witnesses: frozenset[bytes] | None = None
+        self._keypairs: list[Keypair] = []
+
+    async def resolve(self, owner: str, by: str, witnesses: Sequence[str] | None) -> None:
+        self.owner = await proved_account(self._client, self._light, owner)
+        if witnesses is not None:
+            self.witnesses = frozenset([await proved_account(self._client, self._light, name) for name in witnesses])
+        if by:
+            self.author = await proved_account(self._client, self._light, by)
+            await self._find_keys()
+
+    @property
+    def identity(self) -> bytes:
+        return self._client.genesis.network_id + self.owner + self._channel.encode(errors="replace")
+
+    def feed(self, cursor: Cursor) -> Feed:
+        return Feed(self._client, self._light, self.owner, self._channel, cursor)
+
+    async def _find_keys(self) -> None:
+        _, self._keypairs = await self._ledger.signing([], payer=self.author.hex())
+
+    async def transfer_of(self, payment: Payment) -> Transfer:
+        transfer = await self._ledger.operation(
+            "transfer", source=self.author.hex(), target=payment.target, asset=payment.asset, amount=payment.amount
+        )
+        assert isinstance(transfer, Transfer)
+        return transfer
+
+    async def append(self, header: bytes, data: bytes, transfers: Sequence[Transfer], timeout_s: float) -> Outcome:
+        """Replicas can drop a repeated entry, but not a repeated payment. So a payment is signed only once."""
+        operations = (AppendEntry(self.author, self.owner, self._channel, data, header), *transfers)
+        is_repeatable = transfers and header[:1] == COMMAND_ONCE
+        once = f"entry {(self.identity + self.author + header).hex()}" if is_repeatable else ""
+        outcome = await self._client.transact(operations, self.author, self._keypairs, once=once, timeout_s=timeout_s)
+        if outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
+            await self._find_keys()
+        return outcome

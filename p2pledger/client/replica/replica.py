@@ -1,0 +1,366 @@
+"""A running replica. It lives on the user's event loop, Trio or asyncio, and so does the state machine.
+
+    follow    applies the feed's entries, and wakes the calls that wait for them
+    publish   appends the digest of the newest checkpoint to the channel
+    save      writes a snapshot now and then. The ledger is the log, so a crash only repeats later entries
+
+``bridge`` runs a call in the ledger's Trio run.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import Final, Generic, Protocol, TypeVar
+
+import anyio
+
+from p2pledger.client.api.client import TimedOut
+from p2pledger.client.api.deliveries import name_reused
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.replica.entries import ReplicaStopped
+from p2pledger.client.replica.feed import Feed
+from p2pledger.client.replica.link import Link, Payment
+from p2pledger.client.replica.state import (
+    BARRIER,
+    COMMAND,
+    COMMAND_ONCE,
+    DIGEST,
+    Disagreement,
+    ReplicaState,
+    Result,
+    StateMachine,
+    fingerprint_of,
+)
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.market.channels import MAX_DATA_BYTES
+
+_T = TypeVar("_T")
+MachineT = TypeVar("MachineT", bound=StateMachine)
+
+SNAPSHOT_FILE: Final = "replica.snapshot"
+_LIGHT_FILE: Final = "validators.light"
+_SAVE_SHARE: Final = 0.05
+"""The largest share of its time that the event loop spends on saved snapshots."""
+_TIMEOUT_S: Final = 60.0
+_log: Final = logging.getLogger("p2pledger")
+
+
+class Bridge(Protocol):
+    def __call__(self, call: Callable[[], Awaitable[_T]], /) -> Awaitable[_T]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The arguments of ``replicate``."""
+
+    owner: str
+    channel: str
+    by: str
+    directory: Path | None
+    start_from: bytes
+    witnesses: Sequence[str] | None
+    checkpoint_every: int
+    save_every_s: float
+    timeout_s: float
+
+
+@dataclass(slots=True)
+class _Waiter:
+    done: anyio.Event = field(default_factory=anyio.Event)
+    result: Result | None = None
+
+
+class Replica(Generic[MachineT]):
+    """A running replica, from ``replicate``. Any number of tasks of one event loop may share it.
+
+    ``machine`` is the local state, which may lag behind the channel. It changes only while the caller awaits.
+    """
+
+    def __init__(self, machine: MachineT, state: ReplicaState, link: Link, bridge: Bridge, saved_position: int) -> None:
+        self.machine = machine
+        self._state, self._link, self._bridge = state, link, bridge
+        self._feed: Feed = link.feed(state.cursor)
+        self._failure: Exception | None = None
+        self._has_caught_up = False
+        self._advanced = anyio.Event()
+        self._waiters: dict[bytes, list[_Waiter]] = {}
+        """By the header of the entry."""
+        self._barrier = anyio.Lock()
+        self._barriers_begun = self._barrier_passed = 0
+        self._saved_position = saved_position
+
+    @property
+    def position(self) -> int:
+        """The number of the channel's entries that the state reflects."""
+        return self._state.cursor.position
+
+    @property
+    def disagreements(self) -> tuple[Disagreement, ...]:
+        """The last 256 digests since the start that differed from this replica's. Each was also logged."""
+        return tuple(self._state.disagreements)
+
+    async def submit(
+        self, data: bytes, *, once: str = "", pay: Payment | None = None, timeout_s: float = _TIMEOUT_S
+    ) -> bytes:
+        """Append up to 32,768 bytes, and return the result of ``apply`` when this replica has applied them.
+
+        A repeat with the same ``once`` and author returns the first result, at any replica. ``pay`` settles together
+        with the entry, or neither does. Raises Refused, or TimedOut if the entry may still be applied.
+        """
+        if not isinstance(data, bytes) or len(data) > MAX_DATA_BYTES:
+            raise InvalidInput(f"an entry must be bytes, at most {MAX_DATA_BYTES:,} of them", code="bad_field")
+        key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
+        header = COMMAND_ONCE + key if once else COMMAND + os.urandom(16)
+        with self._within(timeout_s, "the entry was not applied", "It may still be: repeat the call with once"):
+            self._require_author()
+            transfers = [await self._bridge(partial(self._link.transfer_of, pay))] if pay else []
+            result = self._state.result_of(self._link.author, header) or await self._append(header, data, transfers)
+        if result.fingerprint != fingerprint_of(data, transfers):
+            raise name_reused(once)
+        return result.value
+
+    async def read(self, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
+        """Return the machine once it reflects every entry that was final before this call: a linearizable read.
+
+        It appends an empty entry, which concurrent reads share. Raises Refused or TimedOut.
+        """
+        self._require_author()
+        needed = self._barriers_begun + 1
+        with self._within(timeout_s, "the read was not confirmed"):
+            async with self._barrier:
+                if self._barrier_passed < needed:
+                    self._barriers_begun += 1
+                    await self._append(BARRIER + os.urandom(16), b"", ())
+                    self._barrier_passed = self._barriers_begun
+        return self.machine
+
+    async def wait_for(self, position: int, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
+        """Return the machine once it has reached a position, such as another replica's. Raises TimedOut."""
+        with self._within(timeout_s, f"position {position:,} was not reached"):
+            await self._until(lambda: self.position >= position)
+        return self.machine
+
+    def export(self) -> bytes:
+        """Return a snapshot of the replica, for ``start_from`` of another."""
+        self._require_running()
+        return self._state.export()
+
+    def _require_running(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def _require_author(self) -> None:
+        self._require_running()
+        if not self._link.author:
+            raise InvalidInput("this replica only follows", hint="Start it with by, to append entries", code="usage")
+
+    @contextmanager
+    def _within(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
+        with anyio.move_on_after(timeout_s) as scope:
+            yield
+        if scope.cancelled_caught:
+            raise TimedOut(f"{what} within {timeout_s:g} s", why=self._feed.trouble, hint=hint)
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        await anyio.lowlevel.checkpoint_if_cancelled()
+        while self._failure is None and not condition():
+            await self._advanced.wait()
+        self._require_running()
+
+    async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result:
+        """Only the verified feed confirms an entry. The node's word counts only for a refusal."""
+        self._require_running()
+        waiters = self._waiters.setdefault(header, [])
+        waiters.append(waiter := _Waiter())
+        try:
+            outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
+            if waiter.result is None:
+                outcome.check()
+                await waiter.done.wait()
+        finally:
+            waiters.remove(waiter)
+            if not waiters:
+                del self._waiters[header]
+        if waiter.result is None:
+            self._require_running()
+        assert waiter.result is not None
+        return waiter.result
+
+    def _stop(self, failure: Exception) -> None:
+        self._failure = self._failure or failure
+        self._advanced.set()
+        for waiters in self._waiters.values():
+            for waiter in waiters:
+                waiter.done.set()
+
+    async def _follow(self) -> None:
+        link = self._link
+        while True:
+            page = await self._bridge(self._feed.read)
+            witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
+            for entry, cursor in page.entries:
+                result = self._state.advance(entry, cursor, witnesses)
+                for waiter in self._waiters.get(entry.header, ()) if entry.author == link.author else ():
+                    waiter.result = waiter.result or result
+                    waiter.done.set()
+            self._has_caught_up = page.is_last
+            self._advanced.set()
+            self._advanced = anyio.Event()
+            if not page.is_last:
+                await anyio.lowlevel.checkpoint()
+
+    async def _publish(self) -> None:
+        """A replica that catches up publishes only its newest digest."""
+        checkpoints, author, position = self._state.checkpoints, self._link.author, 0
+
+        def has_news() -> bool:
+            return self._has_caught_up and bool(checkpoints) and checkpoints[-1].position > position
+
+        while author:
+            await self._until(has_news)
+            newest = checkpoints[-1]
+            position = newest.position
+            if newest.published.get(author) != newest.digest:
+                try:
+                    append = partial(self._link.append, DIGEST, newest.announcement, (), _TIMEOUT_S)
+                    (await self._bridge(append)).check()
+                except P2PLedgerError as error:
+                    _log.warning("the digest of position %d was not published: %s", position, error)
+
+    async def _save_regularly(self, path: Path, every_s: float) -> None:
+        took_s = 0.0
+        while True:
+            await anyio.sleep(max(every_s, took_s / _SAVE_SHARE))
+            took_s = await self._save(path)
+
+    async def _save(self, path: Path) -> float:
+        """Return the time for which the snapshot occupied the event loop."""
+        position, began_s = self.position, time.perf_counter()
+        if position == self._saved_position or not self._state.is_sound:
+            return 0.0
+        data, took_s = self._state.export(), time.perf_counter() - began_s
+        with _disk(path):
+            await anyio.to_thread.run_sync(partial(write_durably, path, data, mode=0o600))
+        self._saved_position = position
+        return took_s
+
+    @asynccontextmanager
+    async def _running(self, path: Path | None, settings: Settings, deadline_s: float) -> AsyncIterator[None]:
+        """A failure of a task cancels the block, so that nobody reads a wrong state. No error is wrapped in a group."""
+
+        async def guarded(work: Callable[[], Awaitable[None]]) -> None:
+            try:
+                with _disk(path):
+                    await work()
+            except Exception as error:
+                self._stop(error)
+                tasks.cancel_scope.cancel()
+
+        async def close_feed() -> None:
+            self._feed.close()
+
+        failure: BaseException | None = None
+        try:
+            async with anyio.create_task_group() as tasks:
+                for work in (self._follow, self._publish, partial(self._bridge, self._feed.watch)):
+                    tasks.start_soon(guarded, work)
+                if path is not None:
+                    tasks.start_soon(guarded, partial(self._save_regularly, path, settings.save_every_s))
+                try:
+                    with anyio.CancelScope(deadline=deadline_s) as starting:
+                        await self._until(lambda: self._has_caught_up)
+                    if starting.cancelled_caught:
+                        raise _late_start(settings, self._feed.trouble)
+                    yield
+                except anyio.get_cancelled_exc_class():
+                    raise
+                except BaseException as error:
+                    failure = error
+                tasks.cancel_scope.cancel()
+        finally:
+            failure = failure or self._failure
+            self._stop(ReplicaStopped("the replica is closed", hint="Use it inside of its with block", code="closed"))
+            with anyio.CancelScope(shield=True):
+                with suppress(P2PLedgerError):  # The ledger may be closed.
+                    await self._bridge(close_feed)
+                if path is not None:
+                    await self._save(path)
+        if failure is not None:
+            raise failure
+
+
+@contextmanager
+def _disk(path: Path | None) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        where, why = str(error.filename or path or ""), error.strerror or str(error)
+        raise ReplicaStopped("the replica cannot use its files", where=where, why=why, code="disk") from None
+
+
+def _late_start(settings: Settings, why: str) -> TimedOut:
+    hint = "A long backlog needs a larger timeout_s, or start_from"
+    return TimedOut(f"the replica did not catch up within {settings.timeout_s:g} s", why=why, hint=hint)
+
+
+def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
+    """Restore the newer of the saved and the given snapshot. Return the position of the saved one."""
+    try:
+        given_position = state.position_in(start_from) if start_from else 0
+    except PeerFault as fault:
+        raise BadConfiguration("start_from cannot be used", why=str(fault), code=fault.code) from None
+    saved, position = b"", 0
+    if path is not None and path.exists():
+        try:
+            position = state.position_in(saved := path.read_bytes())
+        except PeerFault:
+            path.replace(path.with_suffix(".damaged"))
+            _log.warning("%s is damaged, so the replica applies the channel's entries again", path)
+        except BadConfiguration as error:
+            error.where, error.hint = str(path), "Give each replica a directory of its own"
+            raise
+    if position or given_position:
+        state.restore(start_from if given_position > position else saved)
+    return position
+
+
+@asynccontextmanager
+async def open_replica(
+    ledger: Ledger, bridge: Bridge, machine: MachineT, settings: Settings
+) -> AsyncIterator[Replica[MachineT]]:
+    for name in ("apply", "snapshot", "restore"):
+        if not callable(getattr(machine, name, None)):
+            raise InvalidInput(f"the state machine has no method {name}", code="usage")
+    if settings.checkpoint_every < 1 or not settings.save_every_s > 0:
+        raise InvalidInput("checkpoint_every and save_every_s must be positive", code="usage")
+    if isinstance(settings.witnesses, str):
+        raise InvalidInput("witnesses is a list of names, not one name", code="usage")
+    directory, deadline_s = settings.directory, anyio.current_time() + settings.timeout_s
+    path = directory and directory / SNAPSHOT_FILE
+    with ExitStack() as opened:
+        if directory is not None:
+            with _disk(directory):
+                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+                opened.callback(DirectoryLock(directory, "a running replica").release)
+        link = Link(ledger, settings.channel, directory and directory / _LIGHT_FILE)
+        with anyio.CancelScope(deadline=deadline_s) as resolving:
+            await bridge(partial(link.resolve, settings.owner, settings.by, settings.witnesses))
+        if resolving.cancelled_caught:
+            raise _late_start(settings, ledger.client.why_late)
+        state = ReplicaState(machine, link.identity, settings.checkpoint_every)
+        with _disk(path):
+            saved_position = _restore(state, path, settings.start_from)
+        replica = Replica(machine, state, link, bridge, saved_position)
+        async with replica._running(path, settings, deadline_s):
+            yield replica

@@ -1,0 +1,188 @@
+"""The state of a replica: the user's machine, and all that must advance with it. It does no I/O.
+
+One snapshot holds the machine's state together with its cursor, so a restored state reflects each entry once.
+
+Replicas mark their entries by the first byte of the header (docs/reference/protocol/channels.md). An entry with any
+other header, or with transfers, always reaches the machine.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import astuple, dataclass, field
+from hashlib import sha256
+from typing import Any, Final, NamedTuple, Protocol
+
+from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.codec import Fields, Value, decode, encode
+from p2pledger.primitives.errors import BadConfiguration, PeerFault
+
+COMMAND: Final = b"\xf1"
+COMMAND_ONCE: Final = b"\xf2"
+BARRIER: Final = b"\xf3"
+DIGEST: Final = b"\xf4"
+KEYS_OF_AUTHOR: Final = 10_000
+"""The idempotency keys that are remembered. Each author has its own, so nobody can displace another's."""
+_MAX_CHECKPOINTS: Final = 64
+_MAX_DISAGREEMENTS: Final = 256
+_FORMAT: Final = 1
+
+
+class StateMachine(Protocol):
+    """A deterministic state machine. Its methods must not read a clock, draw random numbers or do I/O."""
+
+    def apply(self, entry: Entry, /) -> bytes:
+        """Apply an entry, and return its result. Answer invalid data with a result: an exception stops the replica."""
+
+    def snapshot(self) -> bytes:
+        """Return the whole state. Equal states must give equal bytes, in every process."""
+
+    def restore(self, snapshot: bytes, /) -> None:
+        """Replace the state by that of a snapshot."""
+
+
+@dataclass(frozen=True, slots=True)
+class Disagreement:
+    """The account ``author`` has published another digest of the state after ``position`` than this replica's."""
+
+    position: int
+    author: bytes
+
+
+class Result(NamedTuple):
+    """The result of a command. ``fingerprint`` tells whether a repeat is the same command."""
+
+    fingerprint: bytes
+    value: bytes
+
+
+@dataclass(slots=True)
+class Checkpoint:
+    """This replica's digest after a position, and the first one that each author has published for it."""
+
+    position: int
+    digest: bytes
+    published: dict[bytes, bytes] = field(default_factory=dict)
+
+    @property
+    def announcement(self) -> bytes:
+        return self.position.to_bytes(8) + self.digest
+
+
+def fingerprint_of(data: bytes, transfers: Sequence[Transfer]) -> bytes:
+    return sha256(encode((data, [each.values() for each in transfers]))).digest()[:16]
+
+
+class ReplicaState:
+    """``identity`` names the network and the channel. A digest is taken after every ``checkpoint_every`` commands."""
+
+    def __init__(self, machine: StateMachine, identity: bytes, checkpoint_every: int) -> None:
+        self._machine, self._identity, self._checkpoint_every = machine, identity, checkpoint_every
+        self.cursor = Cursor()
+        self.is_sound = True
+        """False after a fault or a divergence: such a state must never be saved."""
+        self.checkpoints: deque[Checkpoint] = deque(maxlen=_MAX_CHECKPOINTS)
+        self.disagreements: deque[Disagreement] = deque(maxlen=_MAX_DISAGREEMENTS)
+        self._commands = 0
+        self._results: dict[bytes, dict[bytes, Result]] = {}
+        """By author and header, the oldest first."""
+
+    def result_of(self, author: bytes, header: bytes) -> Result | None:
+        return self._results.get(author, {}).get(header)
+
+    def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes]) -> Result:
+        """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged."""
+        self.is_sound, self.cursor = False, cursor
+        kind, result = entry.header[:1], self.result_of(entry.author, entry.header)
+        if entry.transfers or (result is None and kind not in (BARRIER, DIGEST)):
+            result = self._apply(entry)
+        elif kind == DIGEST:
+            self._compare(entry, witnesses)
+        self.is_sound = True
+        return result or Result(b"", b"")
+
+    def _apply(self, entry: Entry) -> Result:
+        result = Result(fingerprint_of(entry.data, entry.transfers), self._call("apply", entry))
+        if entry.header[:1] == COMMAND_ONCE:
+            results = self._results.setdefault(entry.author, {})
+            results.setdefault(entry.header, result)
+            if len(results) > KEYS_OF_AUTHOR:
+                del results[next(iter(results))]
+        self._commands += 1
+        if self._commands % self._checkpoint_every == 0:
+            self.checkpoints.append(Checkpoint(entry.position, sha256(encode(self._replicated())).digest()))
+        return result
+
+    def _call(self, name: str, *arguments: object) -> bytes:
+        method: Callable[..., Any] = getattr(self._machine, name)
+        try:
+            value = method(*arguments)
+            if name != "restore" and not isinstance(value, bytes):
+                raise TypeError(f"it returned {type(value).__name__}, not bytes")
+        except Exception as error:
+            self.is_sound = False
+            raise MachineFailed(
+                f"the state machine's {name} failed at position {self.cursor.position:,}",
+                why=f"{type(error).__name__}: {error}",
+                hint="Fix it and start the replica again. It continues from its last saved state",
+            ) from error
+        return bytes(value) if name != "restore" else b""
+
+    def _compare(self, entry: Entry, witnesses: Collection[bytes]) -> None:
+        position, digest = int.from_bytes(entry.data[:8]), entry.data[8:]
+        own = next((each for each in reversed(self.checkpoints) if each.position == position), None)
+        if own is None or len(digest) != 32:
+            return
+        own.published.setdefault(entry.author, digest)
+        if digest == own.digest:
+            return
+        if (disagreement := Disagreement(position, entry.author)) not in self.disagreements:
+            self.disagreements.append(disagreement)
+            sentence = "account %s has published another state at position %d than this replica's"
+            logging.getLogger("p2pledger").warning(sentence, entry.author.hex(), position)
+        votes = Counter(each for author, each in own.published.items() if author in witnesses)[digest]
+        if 2 * votes > len(witnesses):
+            raise Diverged(
+                f"this replica's state at position {position:,} differs from that of the others",
+                why=f"{votes} of {len(witnesses)} witnesses agree on another",
+                hint="Make the state machine deterministic, and start the replica with an empty directory",
+            )
+
+    def _replicated(self) -> Value:
+        """Return the part that is equal in all replicas."""
+        results = [
+            (author, *((header, *each) for header, each in own.items())) for author, own in self._results.items()
+        ]
+        return astuple(self.cursor), self._commands, results, self._call("snapshot")
+
+    def export(self) -> bytes:
+        checkpoints = [(each.position, each.digest, [*each.published.items()]) for each in self.checkpoints]
+        body = encode((_FORMAT, self._identity, checkpoints, self._replicated()))
+        return body + sha256(body).digest()
+
+    def position_in(self, exported: bytes) -> int:
+        """Raise PeerFault for damaged bytes, and BadConfiguration for those of another channel or release."""
+        return int(self._opened(exported)[1][0][1])
+
+    def restore(self, exported: bytes) -> None:
+        checkpoints, (cursor, self._commands, results, snapshot) = self._opened(exported)
+        self.cursor = Cursor(*cursor)
+        self._results = {author: {header: Result(*each) for header, *each in own} for author, *own in results}
+        self.checkpoints.extend(Checkpoint(position, digest, dict(pairs)) for position, digest, pairs in checkpoints)
+        self._call("restore", snapshot)
+
+    def _opened(self, exported: bytes) -> tuple[Any, Any]:
+        body = exported[:-32]
+        if sha256(body).digest() != exported[-32:]:
+            raise PeerFault("it is damaged, or no snapshot of a replica", code="bad_snapshot")
+        try:
+            values = decode(body, limit_bytes=len(body), what="snapshot")
+            fields = Fields(values, what="snapshot", count=4, version=_FORMAT)
+            if fields.binary("identity") != self._identity:
+                raise PeerFault("it belongs to another channel or network")
+            return fields.value(), fields.value()
+        except PeerFault as fault:
+            raise BadConfiguration("the snapshot cannot be used", why=str(fault), code="bad_snapshot") from None

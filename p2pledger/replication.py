@@ -1,0 +1,102 @@
+"""Replicates your own state machine with Byzantine fault tolerance (docs/start/replication.md).
+
+    await ledger.market.open_channel(owner="broker-1", channel="store", writers=["broker-2"])
+    async with replicate(ledger, Store(), owner="broker-1", channel="store", by="broker-2") as replica:
+        result = await replica.submit(b"colour=green", once="request-17")
+
+The ledger orders the entries of a channel. Each replica verifies them against the validators' certificates, and applies
+them to its own copy of the state machine. It works in Trio and in asyncio.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from p2pledger.client.api.client import TimedOut
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.light.client import LightClient
+from p2pledger.client.replica.entries import Diverged, EntriesPruned, Entry, MachineFailed, ReplicaStopped
+from p2pledger.client.replica.link import Payment, proved_account
+from p2pledger.client.replica.replica import Bridge, MachineT, Replica, Settings, open_replica
+from p2pledger.client.replica.state import Disagreement, StateMachine
+from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger import aio
+
+__all__ = [
+    "Disagreement",
+    "Diverged",
+    "EntriesPruned",
+    "Entry",
+    "MachineFailed",
+    "Payment",
+    "Replica",
+    "ReplicaStopped",
+    "StateMachine",
+    "TimedOut",
+    "account_id",
+    "replicate",
+]
+
+_T = TypeVar("_T")
+
+
+def replicate(
+    ledger: Ledger | aio.Ledger,
+    machine: MachineT,
+    *,
+    owner: str,
+    channel: str,
+    by: str = "",
+    directory: str | Path | None = None,
+    start_from: bytes = b"",
+    witnesses: Sequence[str] | None = None,
+    checkpoint_every: int = 1_000,
+    save_every_s: float = 5.0,
+    timeout_s: float = 60.0,
+) -> AbstractAsyncContextManager[Replica[MachineT]]:
+    """Run a replica of ``machine``, which must be in its initial state, for an ``async with`` block.
+
+    The block begins when the replica has caught up, within ``timeout_s``. ``by`` is the author of its entries; without
+    one it only follows. ``directory`` keeps a snapshot, written every ``save_every_s``. ``start_from`` is the export of
+    another replica, used if it is newer. After every ``checkpoint_every`` commands the replica publishes a digest of
+    its state. It stops if more than half of the ``witnesses`` agree on another; by default the owner and the writers.
+
+    A replica that stops cancels the block, which then raises ReplicaStopped, or InvalidInput ``unknown_channel`` or
+    ``not_entitled``. Engines other than simplex raise InvalidInput ``wrong_engine``.
+    """
+    path = Path(directory) if directory else None
+    settings = Settings(owner, channel, by, path, start_from, witnesses, checkpoint_every, save_every_s, timeout_s)
+    return open_replica(*_bridged(ledger), machine, settings)
+
+
+async def account_id(ledger: Ledger | aio.Ledger, name: str) -> bytes:
+    """Return a party's account, as entries and transfers have it. Raises InvalidInput ``unknown_account``."""
+    inner, bridge = _bridged(ledger)
+    return await bridge(lambda: proved_account(inner.client, LightClient(inner.client.genesis), name))
+
+
+def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, Bridge]:
+    if isinstance(ledger, Ledger):
+
+        def directly(call: Callable[[], Awaitable[_T]]) -> Awaitable[_T]:
+            ledger.client.check_loop()
+            return call()
+
+        return ledger, directly
+    import asyncio
+
+    from p2pledger import aio, sync
+
+    if not isinstance(ledger, aio.Ledger):
+        raise InvalidInput("a replica needs a ledger of p2pledger.connect or aio.connect", code="usage")
+    blocking = ledger.blocking
+
+    def through_portal(call: Callable[[], Awaitable[_T]]) -> Awaitable[_T]:
+        return asyncio.wrap_future(sync.started(blocking.portal, call))
+
+    return blocking.inner, through_portal

@@ -1,0 +1,138 @@
+"""A replica at nodes that lie, withhold or have pruned, over many short epochs."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from p2pledger import Client, Ledger
+from p2pledger.client.api.client import Place
+from p2pledger.client.replica import feed
+from p2pledger.engine.network.peer import Peer
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.codec import decode_own, encode
+from p2pledger.replication import EntriesPruned, ReplicaStopped, TimedOut, replicate
+from tests.client.replica.journal import Journal
+from tests.engine.server.liar import flipped, lying
+from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory, node_key, running
+
+CHANNEL = {"owner": "bank", "channel": "store"}
+LINES = [b"one", b"two", b"three"]
+
+
+@asynccontextmanager
+async def network(tmp_path, count, lie=None, **settings):
+    """Yield a function that connects to the first node, which lies, with so many nodes to choose from."""
+    genesis = genesis_of(count, rules=6, parameters=Parameters(epoch_blocks=7, block_interval_ms=2, batch_delay_ms=2))
+
+    def make_peer(genesis, key, name, archive, recovery):
+        if lie and name == "node-0":
+            return lying("log", lie)(genesis, key, name, archive, recovery)
+        return Peer(genesis, key, name=name, archive=archive, recovery=recovery)
+
+    @asynccontextmanager
+    async def connect(known=count):
+        places = [Place("127.0.0.1", each.port, node_key(at).public_key) for at, each in enumerate(servers)][:known]
+        async with Client.connect("127.0.0.1", places[0].port, genesis, BANK_KEY, places=lambda: places) as client:
+            yield Ledger(client, [BANK_KEY])
+
+    configs = [make_directory(tmp_path, genesis, index, **settings) for index in range(count)]
+    async with running(*configs, make_peer=make_peer) as servers:
+        async with connect() as ledger:
+            (await ledger.market.open_channel(**CHANNEL)).check()
+            for line in LINES:
+                (await ledger.market.append_entry(**CHANNEL, by="bank", data=line.hex())).check()
+        yield connect
+
+
+def changing(index, change):
+    return lambda *values: (*values[:index], change(values[index]), *values[index + 1 :])
+
+
+def with_payment(record):
+    return encode((*decode_own(record, what="entry")[:-1], [(bytes(32), bytes(32), bytes(16), 1)]))
+
+
+LIES = {
+    "forged": changing(4, lambda entries: tuple(each.replace(b"two", b"TWO") for each in entries)),
+    "paid": changing(4, lambda entries: tuple(map(with_payment, entries))),
+    "misordered": changing(4, lambda entries: entries[::-1]),
+    "missing": changing(4, lambda entries: entries[1:]),
+    "repeated": changing(4, lambda entries: entries[:1] + entries),
+    "pruned": lambda proof, headers, signed, *_: (proof, headers, signed, 10**6, (), 10**6, 0),
+    "bad_proof": changing(0, flipped),
+    "no_header": changing(1, lambda _: ()),
+    "bad_signature": changing(2, flipped),
+    "malformed": changing(4, lambda _: 5),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lie", LIES)
+async def test_a_lie_is_never_applied_and_an_honest_node_takes_over(tmp_path, lie):
+    async with network(tmp_path, 2, LIES[lie]) as connect:
+        async with connect() as ledger, replicate(ledger, Journal(), **CHANNEL, by="bank") as replica:
+            assert await replica.submit(b"four") == b"4"
+            assert replica.machine.lines == [*LINES, b"four"]
+            assert not any(entry.transfers for entry in replica.machine.entries)
+        machine = Journal()
+        with pytest.raises(ReplicaStopped if lie in list(LIES)[:6] else TimedOut):
+            async with connect(1) as ledger, replicate(ledger, machine, **CHANNEL, timeout_s=0.3):
+                pass
+        assert machine.entries == []
+
+
+@pytest.mark.slow
+async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
+    monkeypatch.setattr(feed, "PATIENCE_S", 0.5)
+    answers = []
+
+    def repeat_the_first(*values):
+        answers.append(values)
+        return answers[0]
+
+    async with (
+        network(tmp_path, 2, repeat_the_first) as connect,
+        connect() as ledger,
+        replicate(ledger, Journal(), **CHANNEL, by="bank") as replica,
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(keep_appending, ledger)
+        assert (await replica.wait_for(5, timeout_s=20)).lines[:3] == LINES
+        nursery.cancel_scope.cancel()
+    assert len(answers) > 2
+
+
+async def keep_appending(ledger):
+    """The faulty node answers at once, so no time limit of a single query can help."""
+    while True:
+        await ledger.market.append_entry(**CHANNEL, by="bank", data="")
+
+
+@pytest.mark.slow
+async def test_pruned_entries_are_reported_and_a_snapshot_replaces_them(tmp_path):
+    async with network(tmp_path, 1, snapshot_every=9, keep_blocks=20) as connect, connect() as ledger:
+        async with replicate(ledger, Journal(), **CHANNEL, by="bank", directory=tmp_path / "replica") as replica:
+            await replica.submit(b"four", once="4")
+            exported, height = replica.export(), replica.machine.entries[-1].height
+        while (await ledger.client.storage()).first_height <= height + 2:
+            (await ledger.market.open_channel(owner="bank", channel="other")).check()
+        (await ledger.market.append_entry(**CHANNEL, by="bank", data=b"five".hex())).check()
+        with pytest.raises(EntriesPruned, match=r"after position 0 .* start_from"):
+            async with replicate(ledger, Journal(), **CHANNEL):
+                pass
+        for start in ({"start_from": exported}, {"directory": tmp_path / "replica"}):
+            async with replicate(ledger, Journal(), **CHANNEL, by="bank", **start) as replica:
+                assert await replica.submit(b"four", once="4") == b"4"
+                assert (await replica.read()).lines == [*LINES, b"four", b"five"]
+
+
+async def test_each_entry_arrives_on_an_idle_network_at_any_place_in_an_epoch(tmp_path):
+    async with (
+        network(tmp_path, 1) as connect,
+        connect() as ledger,
+        replicate(ledger, Journal(), **CHANNEL, by="bank") as replica,
+    ):
+        for _ in range(30):
+            await replica.submit(b"", timeout_s=5)
+    assert len({entry.height % 7 for entry in replica.machine.entries}) > 2

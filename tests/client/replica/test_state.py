@@ -1,0 +1,47 @@
+"""The state of a replica, without a ledger."""
+
+import pytest
+
+from p2pledger.client.replica.entries import Cursor, Entry, MachineFailed
+from p2pledger.client.replica.state import COMMAND_ONCE, DIGEST, KEYS_OF_AUTHOR, ReplicaState
+from tests.client.replica.journal import Journal
+
+ALICE, BOB = b"a" * 32, b"b" * 32
+
+
+def advance(state, author, header, data=b""):
+    position = state.cursor.position + 1
+    entry = Entry(position, author, data, (), 1, 0, bytes(32), header)
+    return state.advance(entry, Cursor(1, position, bytes(32), 1, position), {ALICE}).value
+
+
+def once(number):
+    return COMMAND_ONCE + number.to_bytes(16)
+
+
+def test_an_author_displaces_only_its_own_oldest_keys():
+    state, restored = (ReplicaState(Journal(), b"channel", 10**6) for _ in range(2))
+    advance(state, ALICE, once(0))
+    for number in range(KEYS_OF_AUTHOR + 1):
+        advance(state, BOB, once(number))
+    restored.restore(state.export())
+    assert restored.export() == state.export()
+    repeats = [advance(restored, *each) for each in ((ALICE, once(0)), (BOB, once(1)), (BOB, once(0)))]
+    assert list(map(int, repeats)) == [1, 3, KEYS_OF_AUTHOR + 3]
+
+
+@pytest.mark.parametrize("data", [b"", (1).to_bytes(8), (1).to_bytes(8) + bytes(33), (2).to_bytes(8) + bytes(32)])
+def test_a_malformed_or_misplaced_digest_is_ignored(data):
+    state = ReplicaState(Journal(), b"channel", 1)
+    advance(state, ALICE, b"")
+    advance(state, ALICE, DIGEST, data)
+    assert (state.is_sound, list(state.disagreements)) == (True, [])
+
+
+@pytest.mark.parametrize("method", ["apply", "snapshot"])
+def test_a_result_must_be_bytes(method):
+    setattr(machine := Journal(), method, lambda *_: "text")
+    state = ReplicaState(machine, b"channel", 1)
+    with pytest.raises(MachineFailed, match=f"{method} failed at position 1: TypeError: it returned str"):
+        advance(state, ALICE, b"")
+    assert not state.is_sound
