@@ -68,14 +68,19 @@ class Addition:
     is_observer: bool
     roles: Sequence[str]
     on_progress: Callable[[str], object] | None
-    _step: str = "waiting for another addition, snapshot or restore"
+    _step: str = "waiting for a restart, a snapshot or a restore"
 
     async def run(self, timeout_s: float) -> None:
         """See ``Cluster.add``."""
         nodes = self.nodes
         roles = _role_numbers(self.roles or ("venue",))
         with trio.move_on_after(timeout_s):
+            while nodes.adding.locked():  # Often the same addition, whose command was interrupted.
+                if nodes.adding_step not in ("", self._step):
+                    self._report(nodes.adding_step)
+                await trio.sleep(_POLL_S)
             async with nodes.adding:
+                nodes.adding_step = ""
                 async with nodes.changing:  # A restore has to end first. Later ones see the other lock.
                     self._check()
                 if self.name not in nodes.added:
@@ -90,7 +95,7 @@ class Addition:
         raise TimedOut(what, why=f"the last step was: {self._step}", hint="Repeat the command to continue")
 
     def _report(self, step: str) -> None:
-        self._step = step
+        self._step = self.nodes.adding_step = step
         if self.on_progress is not None:
             self.on_progress(step)
 

@@ -23,7 +23,7 @@ from p2pledger.client.access.development import finality_s
 from p2pledger.client.access.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
-from p2pledger.client.access.remote import open_wallet
+from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
 from p2pledger.client.api.ledger import Ledger, all_names
 from p2pledger.client.api.signing import policy_keys
@@ -618,13 +618,15 @@ class Cluster:
                 node_key=key,
                 places=places,
                 trouble=lambda: trouble_of(self.ps()),
-            )
+            ),
+            node,
         )
 
     @asynccontextmanager
-    async def _known(self, connection: AbstractAsyncContextManager[Client]) -> AsyncIterator[Client]:
+    async def _known(self, connection: AbstractAsyncContextManager[Client], node: str) -> AsyncIterator[Client]:
         """``restore`` tells all clients of the cluster."""
         async with connection as client:
+            refuse_submissions_to_observer(client, self.directory, node)
             self._clients.add(client)
             try:
                 yield client

@@ -76,6 +76,8 @@ class Nodes:
         """Held while a node is started or stopped: two terminals may ask at once."""
         self.adding = trio.Lock()
         """Held while a node is added, which takes too long for ``changing``."""
+        self.adding_step = ""
+        """What the holder of ``adding`` is doing, for those who wait for it."""
         self.added: Mapping[str, AddedNode] = {}
         self.faults = Faults()
         self.ahead_ms = 0

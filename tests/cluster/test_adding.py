@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 
 import pytest
 import trio
 
+import p2pledger
 from p2pledger import Cluster
 from p2pledger.cluster.readers import decision
 from p2pledger.cluster.snapshots import restore_at_rest
@@ -55,7 +57,11 @@ async def test_added_nodes_are_full_members(tmp_path):
         ledger = await cluster.ledger("Alpha", "Alpha")
         (await ledger.transfer("Alpha", "Watch", CASH, 3)).check()
         assert (await ledger.client.party(cluster.consortium.account("Alpha"))).roles == ("bank",)
-        assert await (await cluster.ledger("Watch", "Watch")).holdings("Watch") == {CASH: 3}
+        async with p2pledger.connect(tmp_path, member="Watch", node="Watch") as remote:
+            for watching in (remote, await cluster.ledger("Watch", "Watch")):
+                assert await watching.holdings("Watch") == {CASH: 3}
+                with pytest.raises(InvalidInput, match="the observer Watch takes no submissions"):
+                    await watching.transfer("Watch", "Alpha", CASH, 1)
         assert {entry.node for entry in await cluster.logs(events=["ready"])} == {"CCDC", "Alpha", "Watch"}
         height = await wait_at_rest(cluster)
     audits, _, findings = audit_directory(tmp_path)
@@ -105,6 +111,17 @@ async def test_an_addition_that_is_interrupted_at_any_step_can_be_repeated():
             ("Admit Alpha", "enacted"),
             ("Seat Alpha", "enacted"),
         ]
+
+
+async def test_a_second_call_reports_the_progress_of_the_first_and_snapshots_are_refused():
+    async with small() as cluster, trio.open_nursery() as nursery:
+        has_begun, steps = trio.Event(), []
+        nursery.start_soon(partial(cluster.add, "Alpha", observer=True, on_progress=lambda step: has_begun.set()))
+        await has_begun.wait()
+        with pytest.raises(InvalidInput, match="a node is being added"):
+            await cluster.snapshot()
+        await cluster.add("Alpha", observer=True, on_progress=steps.append)
+        assert steps[0] == "voting on the admission of Alpha"
 
 
 async def test_an_addition_continues_after_a_time_lock():

@@ -2,10 +2,12 @@
 
 import json
 import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
 
+from p2pledger import sync
 from p2pledger.client.access.added_nodes import AddedNode
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.cluster.logs import LogFilter, MergedLog
@@ -104,3 +106,18 @@ def test_bad_arguments_are_refused(directory):
         LogFilter.of("loud", (), "", "")
     with pytest.raises(InvalidInput, match="not a duration or a time"):
         LogFilter.of("info", (), "", "yesterday")
+
+
+@pytest.mark.slow
+def test_a_blocking_program_follows_until_the_entry_that_it_wants():
+    with sync.Cluster(1, processes=False, opening=False) as cluster, ThreadPoolExecutor(1) as thread:
+        first = cluster.logs(events=["ready"])
+        passed = []
+
+        def is_second(entry):
+            passed.append(entry)
+            return len(passed) == 2
+
+        following = thread.submit(cluster.follow_logs, is_second, events=["ready"], lines=None)
+        cluster.restart("CCDC")
+        assert [*first, following.result()] == passed == cluster.logs("CCDC", events=["ready"])

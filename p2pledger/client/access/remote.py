@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
+from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, NodeState, is_institution, trouble_of
@@ -219,6 +220,7 @@ class Remote:
                     trouble=lambda: trouble_of(self._nodes()),
                 ) as client:
                     connected = True
+                    refuse_submissions_to_observer(client, self.directory, node)
                     yield client
                     return
             except (CannotConnect, NodeRefused) as error:  # a node that hangs is refused by us, for taking too long
@@ -242,6 +244,22 @@ class Remote:
             keepers = [name for name, folder in folders.items() if load_config(folder).index]
             if keepers and asked not in keepers:
                 error.hint = f"Ask again with --node {' or --node '.join(keepers)}"
+
+
+def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -> None:
+    """Make a client that is bound to an added observer raise InvalidInput ``read_only``, rather than wait in vain."""
+
+    def is_observer() -> bool:
+        return (added := added_nodes(directory).get(node)) is not None and added.is_observer
+
+    async def refuse() -> None:
+        if is_observer():  # It may have become a validator.
+            hint = "Name a validator, or no node"
+            raise InvalidInput(f"the observer {node} takes no submissions", hint=hint, code="read_only")
+        client.before_submit = None
+
+    if node and is_observer():
+        client.before_submit = refuse
 
 
 def _institution_in(directory: Path) -> Institution | None:
