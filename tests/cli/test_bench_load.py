@@ -191,5 +191,5 @@ def test_a_load_that_cannot_run_is_refused_and_changes_nothing(
     done = p2pledger("bench", "load", "-d", cluster.directory, *words, "--out", "out")
     assert done.code in (1, 2)
     assert what in done.talk
-    assert not list(Path().glob("out/*"))
+    assert not Path("out").exists()
     assert cluster.ledger().holdings("broker-3") == before

@@ -132,6 +132,7 @@ async def measure_load(
     note += ", at real-time priority" if may_run_ahead() else ""
     load: dict[str, Any] = {"network": genesis.name, "genesis_hash": genesis.hash.hex(), "member": network.member}
     load |= {"generator": target.generator, "generators": target.generators}
+    is_new = not await trio.Path(folder).exists()
     await trio.Path(folder).mkdir(parents=True, exist_ok=True)
     arguments = {**settings.values(), "load": load}
     results = Results.create(folder, "finality", arguments, describe_machine(folder), note)
@@ -142,6 +143,9 @@ async def measure_load(
             await network.run(plan, start_ms, results, progress, say)
     except BaseException:
         results.discard_if_empty()
+        if is_new:
+            with suppress(OSError):  # It has runs.
+                os.rmdir(folder)
         raise
     finish(results)
     return results
