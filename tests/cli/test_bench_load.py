@@ -97,7 +97,7 @@ def test_two_generators_share_a_directory_and_nothing_else(
 ) -> None:
     ledger = cluster.ledger()
     before = {member.name: ledger.holdings(member.name) for member in cluster.genesis.members}
-    common = ("bench", "load", "-d", cluster.directory, *SHORT, "--start", time.time() + 10, "--runs", 2, "--every", 4)
+    common = ("bench", "load", "-d", cluster.directory, *SHORT, "--start", time.time() + 15, "--runs", 2, "--every", 6)
     with ThreadPoolExecutor() as threads:
         both = list(threads.map(lambda n: p2pledger_process(*common, "--generator", f"{n}/2", "--out", n), (1, 2)))
     assert [done.code for done in both] == [0, 0], both

@@ -65,7 +65,7 @@ def test_the_merged_counts_of_two_generators_agree_with_the_blocks(tmp_path: Pat
         assert "Bank or CSD" in refusal["hint"]
 
         (bank.host.folder / "mine.py").write_text(PAYMENTS)
-        common = "bench", "load", "--start", int(time.time()) + 12, "--seconds", 2, "--warmup", 0, "--out", "load"
+        common = "bench", "load", "--start", int(time.time()) + 15, "--seconds", 2, "--warmup", 0, "--out", "load"
         own = {
             csd: ("--generator=1/2", "--rates=100"),
             bank: ("--generator=2/2", "--rates=75", "--workload=mine.py:payments"),
