@@ -333,7 +333,7 @@ async def main():
         await node.join(sys.argv[1])
         print("joined", flush=True)
         async for message in messages:
-            if message.data == b"end":
+            if message.data.startswith(b"end"):
                 break
         loaded = [name for name in sys.modules if name.startswith(("p2pledger.market", "p2pledger.client"))]
         print(message.sequence, node.counters.missing, loaded)
@@ -391,12 +391,12 @@ async def test_a_frozen_peer_is_left_behind_and_its_loss_reported(caplog):
         await until(lambda: middle.counters.received == 700)
         assert middle.counters.dropped_frames > origin.counters.dropped_frames == 0
         assert "has read nothing" in caplog.text
-        assert "frames_dropped" in caplog.text
+        assert caplog.text.count("is full") == 1
         process.send_signal(signal.SIGCONT)
-        with anyio.fail_after(60):
+        with anyio.fail_after(30):
             while process.returncode is None:  # The first ones may still find the queue full.
-                await origin.publish("t", b"end")
-                await anyio.sleep(0.1)
+                await origin.publish("t", b"end" + bytes(100_000))
+                await anyio.sleep(0.3)
         _, missing, _ = await report_of(process)
         assert 100 < int(missing) < 300, "the queue holds about 500"
 

@@ -86,8 +86,9 @@ class Node:
             if is_new and not is_connected():
                 self.leave(address)
         if not is_connected():
-            why = _REFUSALS.get(target.failure, f"no node has answered within {timeout_s:g} s")
-            raise CannotConnect(f"cannot join {address}", why=why, code=target.failure or None)
+            code = target.failure or CannotConnect.code
+            why = _REFUSALS.get(code, f"no session was opened within {timeout_s:g} s ({code})")
+            raise CannotConnect(f"cannot join {address}", why=why, code=code)
         return target.key
 
     def leave(self, address: str) -> None:

@@ -7,8 +7,8 @@ away.
 
 Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a much shorter queue than
 readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
-and nobody waits for it until its queue is short again. That keeps a frozen peer from stopping the others, and breaks
-any deadlock that remains. Frames that do not fit its queue are dropped.
+and nobody waits for it until it has recovered. That keeps a frozen peer from stopping the others, and breaks any
+deadlock that remains. Frames that do not fit its queue are dropped.
 """
 
 from __future__ import annotations
@@ -40,8 +40,7 @@ from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalE
 from p2pledger.engine.rpc.background import background_tasks
 
 LOG: Final = logging.getLogger("p2pledger.gossip")
-_QUEUE_LIMIT_BYTES: Final = 64 * 1_048_576
-"""Pushed frames may fill three quarters of it."""
+_PUSH_LIMIT_BYTES: Final = 48 * 1_048_576
 _PUBLISHER_LIMIT_BYTES: Final = 262_144
 _READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
 _READER_PATIENCE_S: Final = 5.0
@@ -72,11 +71,13 @@ class Transport:
             admit=self._admit,
             deliver=self._deliver,
             log=_log,
-            queue_limit_bytes=_QUEUE_LIMIT_BYTES,
+            queue_limit_bytes=_PUSH_LIMIT_BYTES * 4 // 3,  # A session keeps a quarter for frames that are not bulk.
         )
         self._effects: deque[Effect] = deque()
         """Filled on the program's loop, so that effects keep their order and survive a cancelled reader."""
-        self._stalled: set[int] = set()
+        self._stalled: dict[int, int] = {}
+        """The stalled sessions, each with the bytes that it had taken until then."""
+        self._overflowed: set[int] = set()
         self._woken = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False
@@ -129,7 +130,8 @@ class Transport:
             case SessionOpened(number) if session := self._sessions.get(number):
                 session.limit_unsent(_PUBLISHER_LIMIT_BYTES)
             case SessionClosed(number):
-                self._stalled.discard(number)
+                self._stalled.pop(number, None)
+                self._overflowed.discard(number)
 
     async def _beat(self) -> None:
         while True:
@@ -155,33 +157,56 @@ class Transport:
         receivers = await self._loop.call(run)
         while self._effects:
             match self._effects.popleft():
-                case Send(number, payload, bulk):
-                    if not self._sessions.send(number, payload, bulk=bulk) and bulk:
+                case Send(number, payload, bulk=True):
+                    if not self._push(number, payload):
                         self.dropped_frames += 1
+                case Send(number, payload):
+                    self._sessions.send(number, payload)
                 case Dial(host, port):
                     self._sessions.dial(host, port)
                 case Disconnect(number, code, sentence):
                     self._sessions.end(number, code, sentence)
         return receivers
 
+    def _push(self, number: int, payload: bytes) -> bool:
+        """Queue a frame of a payload, or return False.
+
+        A full queue takes no more until it is half empty. Otherwise the small heads of large payloads would still fit,
+        and the receiver would keep its room free for pieces that never come.
+        """
+        session = self._sessions.get(number)
+        if session is None or session.ending is not None:
+            return False
+        if number in self._overflowed and 2 * session.queued_bytes > _PUSH_LIMIT_BYTES:
+            return False
+        if session.send(payload, bulk=True):
+            self._overflowed.discard(number)
+            return True
+        self._overflowed.add(number)
+        LOG.warning("the queue for peer %s is full, so messages for it are dropped", session.identity.node_key.hex())
+        return False
+
     async def _wait_for_room(self, numbers: set[int], limit_bytes: int, patience_s: float) -> None:
         for number in numbers:
             session = self._sessions.get(number)
             if session is None:
                 continue
-            if session.queued_bytes < _PUBLISHER_LIMIT_BYTES:
-                self._stalled.discard(number)
+            if number in self._stalled and (
+                session.queued_bytes < _PUBLISHER_LIMIT_BYTES
+                or session.counters.bytes_out > self._stalled[number] + _READER_LIMIT_BYTES
+            ):
+                del self._stalled[number]
             while session.queued_bytes >= limit_bytes and session.ending is None and number not in self._stalled:
                 sent_bytes = session.counters.bytes_out
                 with trio.move_on_after(patience_s) as waiting:
                     await session.wait_queued_below(session.queued_bytes)
-                if waiting.cancelled_caught and session.counters.bytes_out == sent_bytes:
-                    self._stalled.add(number)
+                is_idle = waiting.cancelled_caught and session.counters.bytes_out == sent_bytes
+                if is_idle and number not in self._stalled:
+                    self._stalled[number] = sent_bytes
                     key = session.identity.node_key.hex()
                     LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, patience_s)
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-    """Peers come and go in a mesh, so only a loss or an error of the transport deserves a warning."""
-    is_serious = event == "frames_dropped" or level == "error"
-    LOG.log(logging.WARNING if is_serious else logging.INFO, "%s %s", event, dict(fields))
+    """Peers come and go in a mesh, so the transport's warnings are only information."""
+    LOG.log(logging.ERROR if level == "error" else logging.INFO, "%s %s", event, dict(fields))
