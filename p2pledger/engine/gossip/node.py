@@ -167,9 +167,8 @@ async def listen(
     if isinstance(peers, str):
         raise InvalidInput("peers must be a list of addresses, not one string")
     places = [host_and_port(peer) for peer in peers]
-    for name, callback in ("admit", admit), ("validate", validate):
-        if callback is not None and (not callable(callback) or iscoroutinefunction(callback)):
-            raise InvalidInput(f"{name} must be a plain function that returns True or False")
+    _check_callback("admit", admit)
+    _check_callback("validate", validate)
     if keypair is None:
         keypair = Keypair.from_seed(os.urandom(32))
     driver = Driver(network, keypair, admit, validate)
@@ -188,6 +187,11 @@ async def listen(
         driver.stopped(None)
     if driver.failure is not None:
         raise driver.failure
+
+
+def _check_callback(name: str, callback: object) -> None:
+    if callback is not None and (not callable(callback) or iscoroutinefunction(callback)):
+        raise InvalidInput(f"{name} must be a plain function that returns True or False")
 
 
 def _check_topic(topic: object) -> None:
