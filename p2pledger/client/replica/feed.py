@@ -39,6 +39,8 @@ _MAX_DOUBLINGS: Final = 5
 _PAUSE_S: Final = 0.02
 _ATTEMPTS: Final = 10
 _PAGE: Final = 256
+_NO_HEIGHT: Final = 2**62
+"""Asks for the proof alone."""
 _MEMORY_BYTES: Final = 4 * 1_048_576
 """A larger backlog goes to the disk."""
 _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
@@ -88,7 +90,7 @@ class Feed:
         return Page(entries, self._row.writers, self._cursor.position == self._row.count)
 
     async def watch(self) -> NoReturn:
-        """Ask the other nodes for their heights in turn, and leave a node that does not reach one in time."""
+        """Ask the other nodes in turn for a certified height, and leave a node that does not reach it in time."""
         turn, patience_s = 0, PATIENCE_S
         await trio.sleep(patience_s)
         while True:
@@ -97,14 +99,15 @@ class Feed:
                 with trio.move_on_after(PATIENCE_S), suppress(P2PLedgerError):
                     other = await self._client.beside(Client, others[turn % len(others)])
                     try:
-                        heard = (await other.status()).final_height
+                        answer, _ = await self._ask(other, (_NO_HEIGHT, 0), PATIENCE_S)
+                        heard, _ = await self._certified_row(other, answer)
                     finally:
                         other.hang_up()
             await trio.sleep(patience_s)
-            if session and session is self._session and self._is_fetching and self._height < heard - 1:
+            if session and session is self._session and self._is_fetching and self._height < heard:
                 session[1].hang_up()
                 patience_s *= 2  # The backlog may be long, and the next node begins it again.
-            elif self._height >= heard - 1 > 0:
+            elif self._height >= heard > 0:
                 patience_s = PATIENCE_S
 
     def close(self) -> None:

@@ -93,6 +93,8 @@ class Replica(Generic[MachineT]):
         self._feed: Feed = link.feed(state.cursor)
         self._failure: Exception | None = None
         self._has_caught_up = False
+        self._is_confirmed = False
+        """The ledger has confirmed the cursor, so a state from ``start_from`` may replace the saved one."""
         self._advanced = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
         """By the header of the entry."""
@@ -118,7 +120,7 @@ class Replica(Generic[MachineT]):
         A repeat with the same ``once`` and author returns the first result, at any replica. ``pay`` settles together
         with the entry, or neither does. Raises Refused, or TimedOut if the entry may still be applied.
         """
-        if not isinstance(data, bytes) or len(data) > MAX_DATA_BYTES:
+        if type(data) is not bytes or len(data) > MAX_DATA_BYTES:
             raise InvalidInput(f"an entry must be bytes, at most {MAX_DATA_BYTES:,} of them", code="bad_field")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
         header = COMMAND_ONCE + key if once else COMMAND + os.urandom(16)
@@ -207,7 +209,7 @@ class Replica(Generic[MachineT]):
     async def _follow(self) -> None:
         link = self._link
         while True:
-            page = await self._bridge(self._feed.read)
+            page, self._is_confirmed = await self._bridge(self._feed.read), True
             witnesses = {link.owner, *page.writers} if link.witnesses is None else link.witnesses
             for entry, cursor in page.entries:
                 result = self._state.advance(entry, cursor, witnesses)
@@ -247,7 +249,7 @@ class Replica(Generic[MachineT]):
     async def _save(self, path: Path) -> float:
         """Return the time for which the snapshot occupied the event loop."""
         position, began_s = self.position, time.perf_counter()
-        if position == self._saved_position or not self._state.is_sound:
+        if position == self._saved_position or not (self._state.is_sound and self._is_confirmed):
             return 0.0
         data, took_s = self._state.export(), time.perf_counter() - began_s
         with _disk(path):

@@ -84,7 +84,7 @@ async def test_a_lie_is_never_applied_and_an_honest_node_takes_over(tmp_path, li
 
 @pytest.mark.slow
 async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
-    monkeypatch.setattr(feed, "PATIENCE_S", 0.5)
+    monkeypatch.setattr(feed, "PATIENCE_S", 1.0)
     answers = []
 
     def repeat_the_first(*values):
@@ -98,7 +98,7 @@ async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
         trio.open_nursery() as nursery,
     ):
         nursery.start_soon(keep_appending, ledger)
-        assert (await replica.wait_for(5, timeout_s=20)).lines[:3] == LINES
+        assert (await replica.wait_for(5, timeout_s=100)).lines[:3] == LINES
         nursery.cancel_scope.cancel()
     assert len(answers) > 2
 

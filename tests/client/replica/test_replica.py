@@ -239,6 +239,11 @@ async def test_a_closed_channel_stops_its_replicas_even_if_it_is_opened_again(le
     with pytest.raises(ReplicaStopped) as replaced:
         await run(None)
     assert (closed.value.code, replaced.value.code) == ("unknown_channel", "other_history")
+    exported = (tmp_path / SNAPSHOT_FILE).read_bytes()
+    with pytest.raises(ReplicaStopped, match="do not continue"):
+        async with replicate(ledger, Journal(), **channel, directory=tmp_path / "new", start_from=exported):
+            pass
+    assert not (tmp_path / "new" / SNAPSHOT_FILE).exists()
 
 
 @pytest.mark.parametrize(
