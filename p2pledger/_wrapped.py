@@ -3,33 +3,96 @@
 # fmt: off
 # mypy: disable-error-code="empty-body"
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast
 
-LEDGER = {
-    "p2pledger.client.api.ledger:Ledger":
-        "transfer trade enter_pool leave_pool lodge_tickets withdraw_notes do all_of operation signing "
-        "clock_ms holdings record_proof names vote votes ballots board negotiations each_of cap_table "
-        "certificate_chain vesting offerings offering campaign subscriptions check_draw post drafts posted "
-        "sign_posted decline deploy_program call_program draft_program_call read_program trace_program "
-        "trace_program_run program programs program_runs program_events verify_program publish_price "
-        "reorganisation outturns restrictions sale sales draft draft_of sign submit recovery books book depth "
-        "trading_orders trading_order buy sell replace_trading_order cancel_trading_order",
+METHODS = {
+    "Ledger": {
+        "p2pledger.client.api.ledger:Ledger":
+            "transfer trade enter_pool leave_pool lodge_tickets withdraw_notes do all_of operation signing "
+            "clock_ms holdings record_proof names vote votes ballots board negotiations each_of cap_table "
+            "certificate_chain vesting offerings offering campaign subscriptions check_draw post drafts posted "
+            "sign_posted decline deploy_program call_program draft_program_call read_program trace_program "
+            "trace_program_run program programs program_runs program_events verify_program publish_price "
+            "reorganisation outturns restrictions sale sales draft draft_of sign submit recovery books book depth "
+            "trading_orders trading_order buy sell replace_trading_order cancel_trading_order",
+    },
+    "Client": {
+        "p2pledger.client.api.client:Client":
+            "wait_closed reconnect try_reconnect move rest hang_up go_back lost ask_node standing leave_if_unfit "
+            "query status final_height next_block holdings holders assets party block batch transactions lookup "
+            "simulate row rows proofs head forks storage turns snapshot_chunk index_port supply view vote votes "
+            "ballots voting_rights board negotiations channels check_trades limits capacity proposals proposal "
+            "rulebook evidence positions investor beneficiaries tasks breaks actions income losses contracts "
+            "contract posted_draft posted_drafts recovery netting cycle_nets cycle_legs offerings offering "
+            "campaign subscriptions lottery reorganisation outturns repos repo restrictions sale sales "
+            "instruction instructions instruction_reasons instruction_list forecast money_supply venue_report "
+            "orders order_records settled fail_rules penalties parked_tasks obligations hash_lock shortages "
+            "explain books book trading_order trading_orders book_orders traders venue_standing identifiers "
+            "directory readers signers read_shared submit wait_settled keep_outbox finish least_fee draft "
+            "transact carry_out require_unused has_signed submit_and_wait submit_kept book_trades book_bars "
+            "record_proof",
+    },
+    "Earlier": {
+        "p2pledger.client.api.index:Earlier":
+            "wait_closed reconnect try_reconnect move rest hang_up go_back lost ask_node standing leave_if_unfit "
+            "query status final_height next_block holdings holders assets party block batch transactions lookup "
+            "simulate row rows proofs head forks storage turns snapshot_chunk index_port supply view vote votes "
+            "ballots voting_rights board negotiations channels check_trades limits capacity proposals proposal "
+            "rulebook evidence positions investor beneficiaries tasks breaks actions income losses contracts "
+            "contract posted_draft posted_drafts recovery netting cycle_nets cycle_legs offerings offering "
+            "campaign subscriptions lottery reorganisation outturns repos repo restrictions sale sales "
+            "instruction instructions instruction_reasons instruction_list forecast money_supply venue_report "
+            "orders order_records settled fail_rules penalties parked_tasks obligations hash_lock shortages "
+            "explain books book trading_order trading_orders book_orders traders venue_standing identifiers "
+            "directory readers signers needed_height index_status reach outcomes_of outcomes_so_far happened_to "
+            "explained_events executions retired_part moment book_trades book_bars",
+    },
+    "LightClient": {
+        "p2pledger.client.light.client:LightClient":
+            "sync header row account holding",
+    },
+    "Cluster": {
+        "p2pledger.cluster.local:Cluster":
+            "ps log_path add kill stop restart logs follow_logs advance fast_forward snapshot restore cut delay "
+            "loss bandwidth skew pause heal address open_ledger",
+    },
+    "LinkedLedgers": {
+        "p2pledger.services.relay.linked:LinkedLedgers":
+            "describe propose_link vote_link links terms text earmark draft_earmark refuse status wait finish "
+            "trades",
+    },
+    "Relayer": {
+        "p2pledger.services.relay.relayer:Relayer":
+            "run",
+    },
 }
-CLUSTER = {
-    "p2pledger.cluster.local:Cluster":
-        "ps log_path add kill stop restart logs follow_logs advance fast_forward snapshot restore cut delay "
-        "loss bandwidth skew pause heal address open_ledger",
-}
-LINKED_LEDGERS = {
-    "p2pledger.services.relay.linked:LinkedLedgers":
-        "describe propose_link vote_link links terms text earmark draft_earmark refuse status wait finish "
-        "trades",
+ATTRIBUTES = {
+    "Ledger":
+        "",
+    "Client":
+        "before_submit counters genesis is_closed learn_places node places remembered seen_height "
+        "submitted_at_once times_lost times_restored unfinished unreachable why_late",
+    "Earlier":
+        "before_submit counters genesis is_closed learn_places node of places seen_height times_lost "
+        "times_restored unreachable why_late",
+    "LightClient":
+        "newest validators",
+    "Cluster":
+        "ahead_ms consortium directory faults genesis nodes",
+    "LinkedLedgers":
+        "",
+    "Relayer":
+        "done",
 }
 
 if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
+    from p2pledger.client.api.index import Earlier
     from p2pledger.client.api.ledger import Ledger
+    from p2pledger.client.light.client import LightClient
     from p2pledger.cluster.local import Cluster
     from p2pledger.services.relay.linked import LinkedLedgers
+    from p2pledger.services.relay.relayer import Relayer
 
     _P = ParamSpec("_P")
     _T = TypeVar("_T")
@@ -39,7 +102,19 @@ if TYPE_CHECKING:
     def _calls(method: _Method[_P, _T]) -> _Method[_P, _T]: ...
     def _awaits(method: _Method[_P, Awaitable[_T]]) -> _Method[_P, Coroutine[Any, Any, _T]]: ...
     def _awaits_call(method: _Method[_P, _T]) -> _Method[_P, Coroutine[Any, Any, _T]]: ...
+    def _waits_with_client(
+        method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
+    ) -> Callable[Concatenate[Any, "BlockingClient", _P], _T]: ...
+    def _awaits_with_client(
+        method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
+    ) -> Callable[Concatenate[Any, "AwaitedClient", _P], Coroutine[Any, Any, _T]]: ...
     def _like(init: _Method[_P, None]) -> Callable[[Callable[..., None]], _Method[_P, None]]: ...
+
+    _client = cast("Client", None)
+    _earlier = cast("Earlier", None)
+    _lightclient = cast("LightClient", None)
+    _cluster = cast("Cluster", None)
+    _relayer = cast("Relayer", None)
 
     class BlockingLedger:
         transfer = _waits(Ledger.transfer)
@@ -173,9 +248,573 @@ if TYPE_CHECKING:
         replace_trading_order = _awaits(Ledger.replace_trading_order)
         cancel_trading_order = _awaits(Ledger.cancel_trading_order)
 
+    class BlockingClient:
+        before_submit = _client.before_submit
+        counters = _client.counters
+        genesis = _client.genesis
+        is_closed = _client.is_closed
+        learn_places = _client.learn_places
+        node = _client.node
+        places = _client.places
+        remembered = _client.remembered
+        seen_height = _client.seen_height
+        submitted_at_once = _client.submitted_at_once
+        times_lost = _client.times_lost
+        times_restored = _client.times_restored
+        unfinished = _client.unfinished
+        unreachable = _client.unreachable
+        why_late = _client.why_late
+        wait_closed = _waits(Client.wait_closed)
+        reconnect = _waits(Client.reconnect)
+        try_reconnect = _waits(Client.try_reconnect)
+        move = _waits(Client.move)
+        rest = _calls(Client.rest)
+        hang_up = _calls(Client.hang_up)
+        go_back = _waits(Client.go_back)
+        lost = _calls(Client.lost)
+        ask_node = _waits(Client.ask_node)
+        standing = _waits(Client.standing)
+        leave_if_unfit = _waits(Client.leave_if_unfit)
+        query = _waits(Client.query)
+        status = _waits(Client.status)
+        final_height = _waits(Client.final_height)
+        next_block = _waits(Client.next_block)
+        holdings = _waits(Client.holdings)
+        holders = _waits(Client.holders)
+        assets = _waits(Client.assets)
+        party = _waits(Client.party)
+        block = _waits(Client.block)
+        batch = _waits(Client.batch)
+        transactions = _waits(Client.transactions)
+        lookup = _waits(Client.lookup)
+        simulate = _waits(Client.simulate)
+        row = _waits(Client.row)
+        rows = _waits(Client.rows)
+        proofs = _waits(Client.proofs)
+        head = _waits(Client.head)
+        forks = _waits(Client.forks)
+        storage = _waits(Client.storage)
+        turns = _waits(Client.turns)
+        snapshot_chunk = _waits(Client.snapshot_chunk)
+        index_port = _waits(Client.index_port)
+        supply = _waits(Client.supply)
+        view = _waits(Client.view)
+        vote = _waits(Client.vote)
+        votes = _waits(Client.votes)
+        ballots = _waits(Client.ballots)
+        voting_rights = _waits(Client.voting_rights)
+        board = _waits(Client.board)
+        negotiations = _waits(Client.negotiations)
+        channels = _waits(Client.channels)
+        check_trades = _waits(Client.check_trades)
+        limits = _waits(Client.limits)
+        capacity = _waits(Client.capacity)
+        proposals = _waits(Client.proposals)
+        proposal = _waits(Client.proposal)
+        rulebook = _waits(Client.rulebook)
+        evidence = _waits(Client.evidence)
+        positions = _waits(Client.positions)
+        investor = _waits(Client.investor)
+        beneficiaries = _waits(Client.beneficiaries)
+        tasks = _waits(Client.tasks)
+        breaks = _waits(Client.breaks)
+        actions = _waits(Client.actions)
+        income = _waits(Client.income)
+        losses = _waits(Client.losses)
+        contracts = _waits(Client.contracts)
+        contract = _waits(Client.contract)
+        posted_draft = _waits(Client.posted_draft)
+        posted_drafts = _waits(Client.posted_drafts)
+        recovery = _waits(Client.recovery)
+        netting = _waits(Client.netting)
+        cycle_nets = _waits(Client.cycle_nets)
+        cycle_legs = _waits(Client.cycle_legs)
+        offerings = _waits(Client.offerings)
+        offering = _waits(Client.offering)
+        campaign = _waits(Client.campaign)
+        subscriptions = _waits(Client.subscriptions)
+        lottery = _waits(Client.lottery)
+        reorganisation = _waits(Client.reorganisation)
+        outturns = _waits(Client.outturns)
+        repos = _waits(Client.repos)
+        repo = _waits(Client.repo)
+        restrictions = _waits(Client.restrictions)
+        sale = _waits(Client.sale)
+        sales = _waits(Client.sales)
+        instruction = _waits(Client.instruction)
+        instructions = _waits(Client.instructions)
+        instruction_reasons = _waits(Client.instruction_reasons)
+        instruction_list = _waits(Client.instruction_list)
+        forecast = _waits(Client.forecast)
+        money_supply = _waits(Client.money_supply)
+        venue_report = _waits(Client.venue_report)
+        orders = _waits(Client.orders)
+        order_records = _waits(Client.order_records)
+        settled = _waits(Client.settled)
+        fail_rules = _waits(Client.fail_rules)
+        penalties = _waits(Client.penalties)
+        parked_tasks = _waits(Client.parked_tasks)
+        obligations = _waits(Client.obligations)
+        hash_lock = _waits(Client.hash_lock)
+        shortages = _waits(Client.shortages)
+        explain = _waits(Client.explain)
+        books = _waits(Client.books)
+        book = _waits(Client.book)
+        trading_order = _waits(Client.trading_order)
+        trading_orders = _waits(Client.trading_orders)
+        book_orders = _waits(Client.book_orders)
+        traders = _waits(Client.traders)
+        venue_standing = _waits(Client.venue_standing)
+        identifiers = _waits(Client.identifiers)
+        directory = _waits(Client.directory)
+        readers = _waits(Client.readers)
+        signers = _waits(Client.signers)
+        read_shared = _waits(Client.read_shared)
+        submit = _waits(Client.submit)
+        wait_settled = _waits(Client.wait_settled)
+        keep_outbox = _calls(Client.keep_outbox)
+        finish = _waits(Client.finish)
+        least_fee = _waits(Client.least_fee)
+        draft = _waits(Client.draft)
+        transact = _waits(Client.transact)
+        carry_out = _waits(Client.carry_out)
+        require_unused = _calls(Client.require_unused)
+        has_signed = _calls(Client.has_signed)
+        submit_and_wait = _waits(Client.submit_and_wait)
+        submit_kept = _waits(Client.submit_kept)
+        book_trades = _waits(Client.book_trades)
+        book_bars = _waits(Client.book_bars)
+        record_proof = _waits(Client.record_proof)
+
+    class AwaitedClient:
+        before_submit = _client.before_submit
+        counters = _client.counters
+        genesis = _client.genesis
+        is_closed = _client.is_closed
+        learn_places = _client.learn_places
+        node = _client.node
+        places = _client.places
+        remembered = _client.remembered
+        seen_height = _client.seen_height
+        submitted_at_once = _client.submitted_at_once
+        times_lost = _client.times_lost
+        times_restored = _client.times_restored
+        unfinished = _client.unfinished
+        unreachable = _client.unreachable
+        why_late = _client.why_late
+        wait_closed = _awaits(Client.wait_closed)
+        reconnect = _awaits(Client.reconnect)
+        try_reconnect = _awaits(Client.try_reconnect)
+        move = _awaits(Client.move)
+        rest = _awaits_call(Client.rest)
+        hang_up = _awaits_call(Client.hang_up)
+        go_back = _awaits(Client.go_back)
+        lost = _awaits_call(Client.lost)
+        ask_node = _awaits(Client.ask_node)
+        standing = _awaits(Client.standing)
+        leave_if_unfit = _awaits(Client.leave_if_unfit)
+        query = _awaits(Client.query)
+        status = _awaits(Client.status)
+        final_height = _awaits(Client.final_height)
+        next_block = _awaits(Client.next_block)
+        holdings = _awaits(Client.holdings)
+        holders = _awaits(Client.holders)
+        assets = _awaits(Client.assets)
+        party = _awaits(Client.party)
+        block = _awaits(Client.block)
+        batch = _awaits(Client.batch)
+        transactions = _awaits(Client.transactions)
+        lookup = _awaits(Client.lookup)
+        simulate = _awaits(Client.simulate)
+        row = _awaits(Client.row)
+        rows = _awaits(Client.rows)
+        proofs = _awaits(Client.proofs)
+        head = _awaits(Client.head)
+        forks = _awaits(Client.forks)
+        storage = _awaits(Client.storage)
+        turns = _awaits(Client.turns)
+        snapshot_chunk = _awaits(Client.snapshot_chunk)
+        index_port = _awaits(Client.index_port)
+        supply = _awaits(Client.supply)
+        view = _awaits(Client.view)
+        vote = _awaits(Client.vote)
+        votes = _awaits(Client.votes)
+        ballots = _awaits(Client.ballots)
+        voting_rights = _awaits(Client.voting_rights)
+        board = _awaits(Client.board)
+        negotiations = _awaits(Client.negotiations)
+        channels = _awaits(Client.channels)
+        check_trades = _awaits(Client.check_trades)
+        limits = _awaits(Client.limits)
+        capacity = _awaits(Client.capacity)
+        proposals = _awaits(Client.proposals)
+        proposal = _awaits(Client.proposal)
+        rulebook = _awaits(Client.rulebook)
+        evidence = _awaits(Client.evidence)
+        positions = _awaits(Client.positions)
+        investor = _awaits(Client.investor)
+        beneficiaries = _awaits(Client.beneficiaries)
+        tasks = _awaits(Client.tasks)
+        breaks = _awaits(Client.breaks)
+        actions = _awaits(Client.actions)
+        income = _awaits(Client.income)
+        losses = _awaits(Client.losses)
+        contracts = _awaits(Client.contracts)
+        contract = _awaits(Client.contract)
+        posted_draft = _awaits(Client.posted_draft)
+        posted_drafts = _awaits(Client.posted_drafts)
+        recovery = _awaits(Client.recovery)
+        netting = _awaits(Client.netting)
+        cycle_nets = _awaits(Client.cycle_nets)
+        cycle_legs = _awaits(Client.cycle_legs)
+        offerings = _awaits(Client.offerings)
+        offering = _awaits(Client.offering)
+        campaign = _awaits(Client.campaign)
+        subscriptions = _awaits(Client.subscriptions)
+        lottery = _awaits(Client.lottery)
+        reorganisation = _awaits(Client.reorganisation)
+        outturns = _awaits(Client.outturns)
+        repos = _awaits(Client.repos)
+        repo = _awaits(Client.repo)
+        restrictions = _awaits(Client.restrictions)
+        sale = _awaits(Client.sale)
+        sales = _awaits(Client.sales)
+        instruction = _awaits(Client.instruction)
+        instructions = _awaits(Client.instructions)
+        instruction_reasons = _awaits(Client.instruction_reasons)
+        instruction_list = _awaits(Client.instruction_list)
+        forecast = _awaits(Client.forecast)
+        money_supply = _awaits(Client.money_supply)
+        venue_report = _awaits(Client.venue_report)
+        orders = _awaits(Client.orders)
+        order_records = _awaits(Client.order_records)
+        settled = _awaits(Client.settled)
+        fail_rules = _awaits(Client.fail_rules)
+        penalties = _awaits(Client.penalties)
+        parked_tasks = _awaits(Client.parked_tasks)
+        obligations = _awaits(Client.obligations)
+        hash_lock = _awaits(Client.hash_lock)
+        shortages = _awaits(Client.shortages)
+        explain = _awaits(Client.explain)
+        books = _awaits(Client.books)
+        book = _awaits(Client.book)
+        trading_order = _awaits(Client.trading_order)
+        trading_orders = _awaits(Client.trading_orders)
+        book_orders = _awaits(Client.book_orders)
+        traders = _awaits(Client.traders)
+        venue_standing = _awaits(Client.venue_standing)
+        identifiers = _awaits(Client.identifiers)
+        directory = _awaits(Client.directory)
+        readers = _awaits(Client.readers)
+        signers = _awaits(Client.signers)
+        read_shared = _awaits(Client.read_shared)
+        submit = _awaits(Client.submit)
+        wait_settled = _awaits(Client.wait_settled)
+        keep_outbox = _awaits_call(Client.keep_outbox)
+        finish = _awaits(Client.finish)
+        least_fee = _awaits(Client.least_fee)
+        draft = _awaits(Client.draft)
+        transact = _awaits(Client.transact)
+        carry_out = _awaits(Client.carry_out)
+        require_unused = _awaits_call(Client.require_unused)
+        has_signed = _awaits_call(Client.has_signed)
+        submit_and_wait = _awaits(Client.submit_and_wait)
+        submit_kept = _awaits(Client.submit_kept)
+        book_trades = _awaits(Client.book_trades)
+        book_bars = _awaits(Client.book_bars)
+        record_proof = _awaits(Client.record_proof)
+
+    class BlockingEarlier:
+        before_submit = _earlier.before_submit
+        counters = _earlier.counters
+        genesis = _earlier.genesis
+        is_closed = _earlier.is_closed
+        learn_places = _earlier.learn_places
+        node = _earlier.node
+        of = _earlier.of
+        places = _earlier.places
+        seen_height = _earlier.seen_height
+        times_lost = _earlier.times_lost
+        times_restored = _earlier.times_restored
+        unreachable = _earlier.unreachable
+        why_late = _earlier.why_late
+        wait_closed = _waits(Earlier.wait_closed)
+        reconnect = _waits(Earlier.reconnect)
+        try_reconnect = _waits(Earlier.try_reconnect)
+        move = _waits(Earlier.move)
+        rest = _calls(Earlier.rest)
+        hang_up = _calls(Earlier.hang_up)
+        go_back = _waits(Earlier.go_back)
+        lost = _calls(Earlier.lost)
+        ask_node = _waits(Earlier.ask_node)
+        standing = _waits(Earlier.standing)
+        leave_if_unfit = _waits(Earlier.leave_if_unfit)
+        query = _waits(Earlier.query)
+        status = _waits(Earlier.status)
+        final_height = _waits(Earlier.final_height)
+        next_block = _waits(Earlier.next_block)
+        holdings = _waits(Earlier.holdings)
+        holders = _waits(Earlier.holders)
+        assets = _waits(Earlier.assets)
+        party = _waits(Earlier.party)
+        block = _waits(Earlier.block)
+        batch = _waits(Earlier.batch)
+        transactions = _waits(Earlier.transactions)
+        lookup = _waits(Earlier.lookup)
+        simulate = _waits(Earlier.simulate)
+        row = _waits(Earlier.row)
+        rows = _waits(Earlier.rows)
+        proofs = _waits(Earlier.proofs)
+        head = _waits(Earlier.head)
+        forks = _waits(Earlier.forks)
+        storage = _waits(Earlier.storage)
+        turns = _waits(Earlier.turns)
+        snapshot_chunk = _waits(Earlier.snapshot_chunk)
+        index_port = _waits(Earlier.index_port)
+        supply = _waits(Earlier.supply)
+        view = _waits(Earlier.view)
+        vote = _waits(Earlier.vote)
+        votes = _waits(Earlier.votes)
+        ballots = _waits(Earlier.ballots)
+        voting_rights = _waits(Earlier.voting_rights)
+        board = _waits(Earlier.board)
+        negotiations = _waits(Earlier.negotiations)
+        channels = _waits(Earlier.channels)
+        check_trades = _waits(Earlier.check_trades)
+        limits = _waits(Earlier.limits)
+        capacity = _waits(Earlier.capacity)
+        proposals = _waits(Earlier.proposals)
+        proposal = _waits(Earlier.proposal)
+        rulebook = _waits(Earlier.rulebook)
+        evidence = _waits(Earlier.evidence)
+        positions = _waits(Earlier.positions)
+        investor = _waits(Earlier.investor)
+        beneficiaries = _waits(Earlier.beneficiaries)
+        tasks = _waits(Earlier.tasks)
+        breaks = _waits(Earlier.breaks)
+        actions = _waits(Earlier.actions)
+        income = _waits(Earlier.income)
+        losses = _waits(Earlier.losses)
+        contracts = _waits(Earlier.contracts)
+        contract = _waits(Earlier.contract)
+        posted_draft = _waits(Earlier.posted_draft)
+        posted_drafts = _waits(Earlier.posted_drafts)
+        recovery = _waits(Earlier.recovery)
+        netting = _waits(Earlier.netting)
+        cycle_nets = _waits(Earlier.cycle_nets)
+        cycle_legs = _waits(Earlier.cycle_legs)
+        offerings = _waits(Earlier.offerings)
+        offering = _waits(Earlier.offering)
+        campaign = _waits(Earlier.campaign)
+        subscriptions = _waits(Earlier.subscriptions)
+        lottery = _waits(Earlier.lottery)
+        reorganisation = _waits(Earlier.reorganisation)
+        outturns = _waits(Earlier.outturns)
+        repos = _waits(Earlier.repos)
+        repo = _waits(Earlier.repo)
+        restrictions = _waits(Earlier.restrictions)
+        sale = _waits(Earlier.sale)
+        sales = _waits(Earlier.sales)
+        instruction = _waits(Earlier.instruction)
+        instructions = _waits(Earlier.instructions)
+        instruction_reasons = _waits(Earlier.instruction_reasons)
+        instruction_list = _waits(Earlier.instruction_list)
+        forecast = _waits(Earlier.forecast)
+        money_supply = _waits(Earlier.money_supply)
+        venue_report = _waits(Earlier.venue_report)
+        orders = _waits(Earlier.orders)
+        order_records = _waits(Earlier.order_records)
+        settled = _waits(Earlier.settled)
+        fail_rules = _waits(Earlier.fail_rules)
+        penalties = _waits(Earlier.penalties)
+        parked_tasks = _waits(Earlier.parked_tasks)
+        obligations = _waits(Earlier.obligations)
+        hash_lock = _waits(Earlier.hash_lock)
+        shortages = _waits(Earlier.shortages)
+        explain = _waits(Earlier.explain)
+        books = _waits(Earlier.books)
+        book = _waits(Earlier.book)
+        trading_order = _waits(Earlier.trading_order)
+        trading_orders = _waits(Earlier.trading_orders)
+        book_orders = _waits(Earlier.book_orders)
+        traders = _waits(Earlier.traders)
+        venue_standing = _waits(Earlier.venue_standing)
+        identifiers = _waits(Earlier.identifiers)
+        directory = _waits(Earlier.directory)
+        readers = _waits(Earlier.readers)
+        signers = _waits(Earlier.signers)
+        needed_height = _waits(Earlier.needed_height)
+        index_status = _waits(Earlier.index_status)
+        reach = _waits(Earlier.reach)
+        outcomes_of = _waits(Earlier.outcomes_of)
+        outcomes_so_far = _waits(Earlier.outcomes_so_far)
+        happened_to = _waits(Earlier.happened_to)
+        explained_events = _waits(Earlier.explained_events)
+        executions = _waits(Earlier.executions)
+        retired_part = _waits(Earlier.retired_part)
+        moment = _waits(Earlier.moment)
+        book_trades = _waits(Earlier.book_trades)
+        book_bars = _waits(Earlier.book_bars)
+
+    class AwaitedEarlier:
+        before_submit = _earlier.before_submit
+        counters = _earlier.counters
+        genesis = _earlier.genesis
+        is_closed = _earlier.is_closed
+        learn_places = _earlier.learn_places
+        node = _earlier.node
+        of = _earlier.of
+        places = _earlier.places
+        seen_height = _earlier.seen_height
+        times_lost = _earlier.times_lost
+        times_restored = _earlier.times_restored
+        unreachable = _earlier.unreachable
+        why_late = _earlier.why_late
+        wait_closed = _awaits(Earlier.wait_closed)
+        reconnect = _awaits(Earlier.reconnect)
+        try_reconnect = _awaits(Earlier.try_reconnect)
+        move = _awaits(Earlier.move)
+        rest = _awaits_call(Earlier.rest)
+        hang_up = _awaits_call(Earlier.hang_up)
+        go_back = _awaits(Earlier.go_back)
+        lost = _awaits_call(Earlier.lost)
+        ask_node = _awaits(Earlier.ask_node)
+        standing = _awaits(Earlier.standing)
+        leave_if_unfit = _awaits(Earlier.leave_if_unfit)
+        query = _awaits(Earlier.query)
+        status = _awaits(Earlier.status)
+        final_height = _awaits(Earlier.final_height)
+        next_block = _awaits(Earlier.next_block)
+        holdings = _awaits(Earlier.holdings)
+        holders = _awaits(Earlier.holders)
+        assets = _awaits(Earlier.assets)
+        party = _awaits(Earlier.party)
+        block = _awaits(Earlier.block)
+        batch = _awaits(Earlier.batch)
+        transactions = _awaits(Earlier.transactions)
+        lookup = _awaits(Earlier.lookup)
+        simulate = _awaits(Earlier.simulate)
+        row = _awaits(Earlier.row)
+        rows = _awaits(Earlier.rows)
+        proofs = _awaits(Earlier.proofs)
+        head = _awaits(Earlier.head)
+        forks = _awaits(Earlier.forks)
+        storage = _awaits(Earlier.storage)
+        turns = _awaits(Earlier.turns)
+        snapshot_chunk = _awaits(Earlier.snapshot_chunk)
+        index_port = _awaits(Earlier.index_port)
+        supply = _awaits(Earlier.supply)
+        view = _awaits(Earlier.view)
+        vote = _awaits(Earlier.vote)
+        votes = _awaits(Earlier.votes)
+        ballots = _awaits(Earlier.ballots)
+        voting_rights = _awaits(Earlier.voting_rights)
+        board = _awaits(Earlier.board)
+        negotiations = _awaits(Earlier.negotiations)
+        channels = _awaits(Earlier.channels)
+        check_trades = _awaits(Earlier.check_trades)
+        limits = _awaits(Earlier.limits)
+        capacity = _awaits(Earlier.capacity)
+        proposals = _awaits(Earlier.proposals)
+        proposal = _awaits(Earlier.proposal)
+        rulebook = _awaits(Earlier.rulebook)
+        evidence = _awaits(Earlier.evidence)
+        positions = _awaits(Earlier.positions)
+        investor = _awaits(Earlier.investor)
+        beneficiaries = _awaits(Earlier.beneficiaries)
+        tasks = _awaits(Earlier.tasks)
+        breaks = _awaits(Earlier.breaks)
+        actions = _awaits(Earlier.actions)
+        income = _awaits(Earlier.income)
+        losses = _awaits(Earlier.losses)
+        contracts = _awaits(Earlier.contracts)
+        contract = _awaits(Earlier.contract)
+        posted_draft = _awaits(Earlier.posted_draft)
+        posted_drafts = _awaits(Earlier.posted_drafts)
+        recovery = _awaits(Earlier.recovery)
+        netting = _awaits(Earlier.netting)
+        cycle_nets = _awaits(Earlier.cycle_nets)
+        cycle_legs = _awaits(Earlier.cycle_legs)
+        offerings = _awaits(Earlier.offerings)
+        offering = _awaits(Earlier.offering)
+        campaign = _awaits(Earlier.campaign)
+        subscriptions = _awaits(Earlier.subscriptions)
+        lottery = _awaits(Earlier.lottery)
+        reorganisation = _awaits(Earlier.reorganisation)
+        outturns = _awaits(Earlier.outturns)
+        repos = _awaits(Earlier.repos)
+        repo = _awaits(Earlier.repo)
+        restrictions = _awaits(Earlier.restrictions)
+        sale = _awaits(Earlier.sale)
+        sales = _awaits(Earlier.sales)
+        instruction = _awaits(Earlier.instruction)
+        instructions = _awaits(Earlier.instructions)
+        instruction_reasons = _awaits(Earlier.instruction_reasons)
+        instruction_list = _awaits(Earlier.instruction_list)
+        forecast = _awaits(Earlier.forecast)
+        money_supply = _awaits(Earlier.money_supply)
+        venue_report = _awaits(Earlier.venue_report)
+        orders = _awaits(Earlier.orders)
+        order_records = _awaits(Earlier.order_records)
+        settled = _awaits(Earlier.settled)
+        fail_rules = _awaits(Earlier.fail_rules)
+        penalties = _awaits(Earlier.penalties)
+        parked_tasks = _awaits(Earlier.parked_tasks)
+        obligations = _awaits(Earlier.obligations)
+        hash_lock = _awaits(Earlier.hash_lock)
+        shortages = _awaits(Earlier.shortages)
+        explain = _awaits(Earlier.explain)
+        books = _awaits(Earlier.books)
+        book = _awaits(Earlier.book)
+        trading_order = _awaits(Earlier.trading_order)
+        trading_orders = _awaits(Earlier.trading_orders)
+        book_orders = _awaits(Earlier.book_orders)
+        traders = _awaits(Earlier.traders)
+        venue_standing = _awaits(Earlier.venue_standing)
+        identifiers = _awaits(Earlier.identifiers)
+        directory = _awaits(Earlier.directory)
+        readers = _awaits(Earlier.readers)
+        signers = _awaits(Earlier.signers)
+        needed_height = _awaits(Earlier.needed_height)
+        index_status = _awaits(Earlier.index_status)
+        reach = _awaits(Earlier.reach)
+        outcomes_of = _awaits(Earlier.outcomes_of)
+        outcomes_so_far = _awaits(Earlier.outcomes_so_far)
+        happened_to = _awaits(Earlier.happened_to)
+        explained_events = _awaits(Earlier.explained_events)
+        executions = _awaits(Earlier.executions)
+        retired_part = _awaits(Earlier.retired_part)
+        moment = _awaits(Earlier.moment)
+        book_trades = _awaits(Earlier.book_trades)
+        book_bars = _awaits(Earlier.book_bars)
+
+    class BlockingLightClient:
+        newest = _lightclient.newest
+        validators = _lightclient.validators
+        sync = _waits_with_client(LightClient.sync)
+        header = _waits_with_client(LightClient.header)
+        row = _waits_with_client(LightClient.row)
+        account = _waits_with_client(LightClient.account)
+        holding = _waits_with_client(LightClient.holding)
+
+    class AwaitedLightClient:
+        newest = _lightclient.newest
+        validators = _lightclient.validators
+        sync = _awaits_with_client(LightClient.sync)
+        header = _awaits_with_client(LightClient.header)
+        row = _awaits_with_client(LightClient.row)
+        account = _awaits_with_client(LightClient.account)
+        holding = _awaits_with_client(LightClient.holding)
+
     class BlockingCluster:
         @_like(Cluster.__init__)
         def __init__(self, *arguments: Any, **named: Any) -> None: ...
+        ahead_ms = _cluster.ahead_ms
+        consortium = _cluster.consortium
+        directory = _cluster.directory
+        faults = _cluster.faults
+        genesis = _cluster.genesis
+        nodes = _cluster.nodes
         ps = _calls(Cluster.ps)
         log_path = _calls(Cluster.log_path)
         add = _waits(Cluster.add)
@@ -201,6 +840,12 @@ if TYPE_CHECKING:
     class AwaitedCluster:
         @_like(Cluster.__init__)
         def __init__(self, *arguments: Any, **named: Any) -> None: ...
+        ahead_ms = _cluster.ahead_ms
+        consortium = _cluster.consortium
+        directory = _cluster.directory
+        faults = _cluster.faults
+        genesis = _cluster.genesis
+        nodes = _cluster.nodes
         ps = _awaits_call(Cluster.ps)
         log_path = _awaits_call(Cluster.log_path)
         add = _awaits(Cluster.add)
@@ -237,3 +882,26 @@ if TYPE_CHECKING:
         wait = _waits(LinkedLedgers.wait)
         finish = _waits(LinkedLedgers.finish)
         trades = _waits(LinkedLedgers.trades)
+
+    class AwaitedLinkedLedgers:
+        describe = _awaits(LinkedLedgers.describe)
+        propose_link = _awaits(LinkedLedgers.propose_link)
+        vote_link = _awaits(LinkedLedgers.vote_link)
+        links = _awaits(LinkedLedgers.links)
+        terms = _awaits(LinkedLedgers.terms)
+        text = _awaits(LinkedLedgers.text)
+        earmark = _awaits(LinkedLedgers.earmark)
+        draft_earmark = _awaits(LinkedLedgers.draft_earmark)
+        refuse = _awaits(LinkedLedgers.refuse)
+        status = _awaits(LinkedLedgers.status)
+        wait = _awaits(LinkedLedgers.wait)
+        finish = _awaits(LinkedLedgers.finish)
+        trades = _awaits(LinkedLedgers.trades)
+
+    class BlockingRelayer:
+        done = _relayer.done
+        run = _waits(Relayer.run)
+
+    class AwaitedRelayer:
+        done = _relayer.done
+        run = _awaits(Relayer.run)

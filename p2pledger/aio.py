@@ -13,32 +13,51 @@ key (``once="T-17"``) it can be repeated safely.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextvars import copy_context
 from functools import partial, update_wrapper
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar, Unpack
 
 from anyio.from_thread import BlockingPortal
 
 import p2pledger.client.api
 from p2pledger import sync
-from p2pledger._wrapped import CLUSTER, LEDGER
+from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.lazy_methods import lazy_methods
+from p2pledger.client.api.client import News, Outcome
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
     import p2pledger.client.api.events
     import p2pledger.client.api.executions
-    from p2pledger.cluster import local
+    from p2pledger.client.api import index  # noqa: F401 (in a base class)
+    from p2pledger.client.confidential.audit import PoolAudit
+    from p2pledger.cluster import local  # noqa: F401
+    from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
+    from p2pledger.services.relay.options import ClusterOptions
 
-__all__ = ["Cluster", "Ledger", "connect"]
+__all__ = [
+    "Client",
+    "Cluster",
+    "Earlier",
+    "Ledger",
+    "LightClient",
+    "LinkedClusters",
+    "LinkedLedgers",
+    "Relayer",
+    "Stream",
+    "audit_pool",
+    "connect",
+    "connect_linked",
+    "write_opening",
+]
 
 _T = TypeVar("_T")
 _P = ParamSpec("_P")
@@ -47,8 +66,34 @@ _Opened = TypeVar("_Opened", bound=sync.Blocking[Any])
 
 
 class _Awaited(Generic[_Inner]):
+    """A Trio object for ``async with``, or until ``aclose``. One that is part of another is closed with that."""
+
     blocking: sync.Blocking[_Inner]
     """The same for threads."""
+
+    def __init__(self, blocking: sync.Blocking[_Inner]) -> None:
+        self.blocking = blocking
+
+    @property
+    def inner(self) -> _Inner:
+        """The same for Trio."""
+        return self.blocking.inner
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await _finished(partial(self.blocking.__exit__, kind, error, trace))
+
+    async def aclose(self) -> None:
+        """Close it without an ``async with`` block. Closing twice is harmless."""
+        await self.__aexit__(None, None, None)
+
+    async def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+        """Run any Trio function in this object's thread. Where it takes a ledger or a client, give ``inner``."""
+        return await _result(self.blocking.portal, partial(function, *arguments, **named))
 
 
 async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> _T:
@@ -61,11 +106,22 @@ async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> 
     return await asyncio.wrap_future(sync.started(portal, call), loop=loop)
 
 
+def _in_thread(work: Callable[[], _T]) -> Future[_T]:
+    """The work sees the caller's ``allow_stale``, and its thread ends with it."""
+    threads = ThreadPoolExecutor(1)
+    future = threads.submit(copy_context().run, work)
+    threads.shutdown(wait=False)
+    return future
+
+
+async def _finished(closing: Callable[[], None]) -> None:
+    """Close something in a thread. A cancellation ends only the wait."""
+    await asyncio.shield(asyncio.wrap_future(_in_thread(closing)))
+
+
 async def _opened(opening: Callable[[], _Opened]) -> _Opened:
     """What a thread opens. If nobody waits for it any more, it is closed as soon as it is open."""
-    threads = ThreadPoolExecutor(1)
-    future = threads.submit(opening)
-    threads.shutdown(wait=False)
+    future = _in_thread(opening)
     try:
         return await asyncio.wrap_future(future)
     except asyncio.CancelledError:
@@ -82,113 +138,231 @@ def _awaitable(method: Callable[..., Any]) -> Callable[..., Any]:
     """Return a method for asyncio that calls this one in the portal's thread. Cancelling it cancels that call."""
 
     async def wait(self: _Awaited[Any], /, *arguments: Any, **named: Any) -> Any:
-        return await _result(self.blocking.portal, sync.as_task(method, self.blocking.inner, arguments, named))
+        return await _result(self.blocking.portal, sync.as_task(method, self.inner, *arguments, **named))
+
+    return update_wrapper(wait, method)
+
+
+def _awaitable_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Like ``_awaitable``, in the thread of the client that is the first argument."""
+
+    async def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
+        return await client.run_trio(method, self.inner, client.inner, *arguments, **named)
 
     return update_wrapper(wait, method)
 
 
 if TYPE_CHECKING:
-    from p2pledger._wrapped import AwaitedCluster, AwaitedLedger
+    from p2pledger._wrapped import (
+        AwaitedClient,
+        AwaitedCluster,
+        AwaitedEarlier,
+        AwaitedLedger,
+        AwaitedLightClient,
+        AwaitedLinkedLedgers,
+        AwaitedRelayer,
+    )
 else:
-    AwaitedLedger = lazy_methods("AwaitedLedger", LEDGER, _awaitable)
-    AwaitedCluster = lazy_methods("AwaitedCluster", CLUSTER, _awaitable)
+    AwaitedClient = sync.wrapping("Client", _awaitable)
+    AwaitedCluster = sync.wrapping("Cluster", _awaitable)
+    AwaitedEarlier = sync.wrapping("Earlier", _awaitable)
+    AwaitedLedger = sync.wrapping("Ledger", _awaitable)
+    AwaitedLightClient = sync.wrapping("LightClient", _awaitable_with_client)
+    AwaitedLinkedLedgers = sync.wrapping("LinkedLedgers", _awaitable)
+    AwaitedRelayer = sync.wrapping("Relayer", _awaitable)
+
+
+class Stream(sync.Buffered[_T]):
+    """A stream for ``async for``. One task reads it at a time, and a cancelled wait loses no item."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> _T:
+        if len(self._unread) or await _result(self.portal, self._fill):
+            return self._unread.popleft()
+        raise StopAsyncIteration
+
+    async def page(self) -> list[_T]:
+        """Wait for an item, and return all that have arrived. The list is empty at the end."""
+        await _result(self.portal, self._fill)
+        return self._rest()
+
+    async def aclose(self) -> None:
+        """Free the stream's connection, as its end does."""
+        await _finished(self._close)
+
+
+def _awaited_entry(
+    opening: Callable[_P, _Opened], wrap: Callable[[_Opened], _T]
+) -> Callable[_P, AbstractAsyncContextManager[_T]]:
+    """Opens and closes the same without holding up the loop."""
+
+    @asynccontextmanager
+    async def connect(*arguments: _P.args, **named: _P.kwargs) -> AsyncIterator[_T]:
+        blocking = await _opened(partial(opening, *arguments, **named))
+        try:
+            yield wrap(blocking)
+        finally:
+            await _finished(blocking.close)
+
+    return update_wrapper(connect, opening)
+
+
+class Earlier(AwaitedEarlier, _Awaited["index.Earlier"]):
+    """The queries of ``Client.at`` for asyncio."""
+
+
+class Client(AwaitedClient, _Awaited[low.Client]):
+    """``p2pledger.Client`` for asyncio. All its methods are awaited."""
+
+    blocking: sync.Client
+    connect = staticmethod(_awaited_entry(sync.Client.connect, lambda blocking: Client(blocking)))
+
+    def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
+        """Query an earlier state: ``async with client.at("2026-03-02") as past``."""
+        return _awaited_entry(self.blocking.at, Earlier)(at)
+
+    async def settlements(self) -> Stream[tuple[Outcome, ...]]:
+        """Return a stream of the final outcomes of this client's transactions, from now on."""
+        return Stream(self.blocking.portal, await self.run_trio(sync.as_task(self.inner.settlements)))
+
+    async def follow(self) -> Stream[tuple[News, ...]]:
+        """Return a stream of the progress of this client's transactions from now on, also before they are final."""
+        return Stream(self.blocking.portal, await self.run_trio(self.inner.follow))
 
 
 class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
     """``p2pledger.Ledger`` for asyncio."""
 
-    def __init__(self, blocking: sync.Ledger) -> None:
-        self.blocking = blocking
+    blocking: sync.Ledger
+
+    @property
+    def client(self) -> Client:
+        """The low-level client."""
+        return Client(self.blocking.client)
 
     @property
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
         """Every operation as a method: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
-    async def events(
+    def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> AsyncIterator[p2pledger.client.api.events.Event]:
+    ) -> Stream[p2pledger.client.api.events.Event]:
         """``Ledger.events`` for ``async for`` in asyncio."""
-        events = self.blocking.inner.events(account, asset=asset, after=after, until=until)
-        while page := await _result(self.blocking.portal, events.page):
-            for event in page:
-                yield event
+        return Stream(self.blocking.portal, self.inner.events(account, asset=asset, after=after, until=until))
 
-    async def executions(
+    def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
-    ) -> AsyncIterator[p2pledger.client.api.executions.Execution]:
+    ) -> Stream[p2pledger.client.api.executions.Execution]:
         """``Ledger.executions`` for ``async for`` in asyncio."""
-        executions = self.blocking.inner.executions(account, after=after, until=until)
-        while page := await _result(self.blocking.portal, executions.page):
-            for execution in page:
-                yield execution
+        return Stream(self.blocking.portal, self.inner.executions(account, after=after, until=until))
+
+
+connect = _awaited_entry(sync.connect, Ledger)
+"""``p2pledger.connect`` for ``async with`` in asyncio, with the same arguments."""
+
+
+class LightClient(AwaitedLightClient):
+    """``p2pledger.LightClient``, whose methods take an ``aio.Client``. Concurrent calls must use the same one."""
+
+    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
+        self.inner = sync.LightClient(genesis, path).inner
+
+
+async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
+    """``p2pledger.audit_pool`` for asyncio."""
+    from p2pledger.client.confidential import audit
+
+    return await client.run_trio(audit.audit_pool, client.inner, asset)
+
+
+async def write_opening(
+    client: Client, transaction: bytes, keypairs: Iterable[Keypair] = (), *, with_change: bool = False
+) -> bytes:
+    """``p2pledger.write_opening`` for asyncio."""
+    from p2pledger.client.confidential import disclosing
+
+    return await client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
 
 
 @sync.like_cluster
 class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
     """``p2pledger.Cluster`` for ``async with`` in asyncio, with the same arguments."""
 
-    if TYPE_CHECKING:
-        blocking: sync.Blocking[local.Cluster]
-    _whole: sync.Cluster
+    blocking: sync.Cluster
 
     if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
 
         def __init__(self, *arguments: Any, **named: Any) -> None:
-            self.blocking = self._whole = sync.Cluster(*arguments, **named)
+            self.blocking = sync.Cluster(*arguments, **named)
 
     async def __aenter__(self) -> Self:
-        await _opened(self._whole.start)
+        await _opened(self.blocking.start)
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await asyncio.to_thread(self._whole.__exit__, kind, error, trace)
-
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """Connect as a party, or as any member by default. All the cluster's keys can sign."""
-        return Ledger(await asyncio.to_thread(self._whole.ledger, member, node))
+        """Connect as a party, or as any member by default, until ``aclose`` or the cluster's end. All keys can sign."""
+        return Ledger(await _opened(partial(self.blocking.ledger, member, node)))
+
+    async def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
+        """Like ``connect``, until ``aclose`` or the cluster's end."""
+        return Client(await _opened(partial(self.blocking.client, member, node, oversees=oversees)))
+
+    def connect(
+        self, member: str = "", node: str = "", *, oversees: bool = False
+    ) -> AbstractAsyncContextManager[Client]:
+        """Open a low-level client as a party: ``async with cluster.connect("broker-1") as client``."""
+        return _awaited_entry(self.blocking.client, Client)(member, node, oversees=oversees)
+
+
+class Relayer(AwaitedRelayer, _Awaited["relayer.Relayer"]):
+    """A relayer for asyncio: ``asyncio.create_task(relayer.run())``."""
+
+
+class LinkedLedgers(AwaitedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
+    """``p2pledger.LinkedLedgers`` for asyncio."""
+
+    blocking: sync.LinkedLedgers
+
+    def __getitem__(self, name: str) -> Ledger:
+        return Ledger(self.blocking[name])
 
     @property
-    def directory(self) -> Path:
-        """The cluster's directory."""
-        return self._whole.directory
+    def ledgers(self) -> dict[str, Ledger]:
+        """The ledgers by name."""
+        return {name: self[name] for name in self.inner.ledgers}
 
-    @property
-    def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes."""
-        return self._whole.nodes
-
-    @property
-    def genesis(self) -> Genesis:
-        """The genesis of the network."""
-        return self._whole.genesis
-
-    @property
-    def ahead_ms(self) -> int:
-        """How far the nodes' clocks are ahead of the machine's."""
-        return self._whole.ahead_ms
-
-    @property
-    def faults(self) -> tuple[str, ...]:
-        """The injected faults in force, one sentence each."""
-        return self._whole.faults
+    async def relayer(self, by: str | Mapping[str, str] = "") -> Relayer:
+        """Return a relayer between these ledgers, whose fees ``by`` pays."""
+        return Relayer(await _opened(partial(self.blocking.relayer, by)))
 
 
-def _awaited_entry(opening: Callable[_P, sync.Ledger]) -> Callable[_P, AbstractAsyncContextManager[Ledger]]:
-    """Opens and closes the same without holding up the loop."""
-
-    @asynccontextmanager
-    async def connect(*arguments: _P.args, **named: _P.kwargs) -> AsyncIterator[Ledger]:
-        blocking = await _opened(partial(opening, *arguments, **named))
-        try:
-            yield Ledger(blocking)
-        finally:
-            await asyncio.to_thread(blocking.close)
-
-    return update_wrapper(connect, opening)
+connect_linked = _awaited_entry(sync.connect_linked, LinkedLedgers)
+"""``p2pledger.connect_linked`` for ``async with`` in asyncio, with the same arguments."""
 
 
-connect = _awaited_entry(sync.connect)
-"""``p2pledger.connect`` for ``async with`` in asyncio, with the same arguments."""
+class LinkedClusters(_Awaited["clusters.LinkedClusters"]):
+    """``p2pledger.linked_clusters`` for ``async with`` in asyncio, with the same arguments.
+
+    ``ledgers`` are the connections, and ``clusters`` has both networks by name.
+    """
+
+    def __init__(
+        self,
+        *,
+        seed: int | None = None,
+        directory: str | Path | None = None,
+        relay: bool = True,
+        **options: Unpack[ClusterOptions],
+    ) -> None:
+        self._opening = partial(sync.LinkedClusters, seed=seed, directory=directory, relay=relay, **options)
+
+    async def __aenter__(self) -> Self:
+        self.blocking = pair = await _opened(self._opening)
+        self.directory, self.ledgers = pair.directory, LinkedLedgers(pair.ledgers)
+        self.clusters = {name: Cluster() for name in pair.clusters}
+        for name, cluster in self.clusters.items():
+            cluster.blocking = pair.clusters[name]
+        return self

@@ -15,53 +15,73 @@ stay open until ``close()`` or the end of the program. For asyncio use ``p2pledg
 from __future__ import annotations
 
 import atexit
-from collections.abc import Awaitable, Callable, Iterator
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial, update_wrapper
 from inspect import iscoroutine
+from math import inf
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack
 
+import trio
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 import p2pledger.client.api
-from p2pledger._wrapped import CLUSTER, LEDGER, LINKED_LEDGERS
+from p2pledger._wrapped import ATTRIBUTES, METHODS
 from p2pledger.client.access import connecting
+from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.lazy_methods import lazy_methods
+from p2pledger.client.api.client import News, Outcome
+from p2pledger.client.api.lazy_methods import forwarded, lazy_methods
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.responses.freshness import Staleness
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
     import p2pledger.client.api.events
     import p2pledger.client.api.executions
-    from p2pledger.cluster import local
-    from p2pledger.services.relay import clusters, linked
+    from p2pledger.client.api import index  # noqa: F401 (in a base class)
+    from p2pledger.client.confidential.audit import PoolAudit
+    from p2pledger.cluster import local  # noqa: F401
+    from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
+    from p2pledger.services.relay.options import ClusterOptions
 
 __all__ = [
     "Blocking",
+    "Client",
     "Cluster",
+    "Earlier",
     "Ledger",
+    "LightClient",
     "LinkedClusters",
     "LinkedLedgers",
+    "Relayer",
+    "Stream",
+    "audit_pool",
     "connect",
     "connect_linked",
     "like",
     "started",
+    "write_opening",
 ]
 
 _T = TypeVar("_T")
 _P = ParamSpec("_P")
 _Inner = TypeVar("_Inner")
+_Wrapper = TypeVar("_Wrapper", bound="Blocking[Any]")
 
 
 class Blocking(Generic[_Inner]):
-    """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the program."""
+    """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the program.
+
+    One that is part of another, such as ``ledger.client``, shares its thread and is closed with it.
+    """
 
     portal: BlockingPortal
     """Calls whatever else ``inner`` can do: ``portal.call(function, ...)``."""
@@ -72,10 +92,21 @@ class Blocking(Generic[_Inner]):
     def _open(self, opening: AbstractAsyncContextManager[_Inner]) -> Self:
         with ExitStack() as opened:
             self.portal = opened.enter_context(start_blocking_portal("trio"))
+            opened.callback(_close_in, self.portal, partial(self.portal.stop, cancel_remaining=True))
             self.inner = opened.enter_context(self.portal.wrap_async_context_manager(opening))
             self._opened = opened.pop_all()
         atexit.register(self.close)
         return self
+
+    @classmethod
+    def _part(cls, portal: BlockingPortal, inner: _Inner, close: Callable[[], object] | None = None) -> Self:
+        """Wrap an object in the thread of another. If it has to be closed, ``close`` does that there."""
+        part = cls.__new__(cls)
+        part.portal, part.inner = portal, inner
+        if close is not None:
+            part._opened = ExitStack()
+            part._opened.callback(_close_in, portal, close)
+        return part
 
     def __enter__(self) -> Self:
         return self
@@ -92,23 +123,34 @@ class Blocking(Generic[_Inner]):
         """Close it without a ``with`` block, as in a notebook. Closing twice is harmless."""
         self.__exit__(None, None, None)
 
+    def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+        """Run any Trio function in this object's thread. Where it takes a ledger or a client, give ``inner``."""
+        return started(self.portal, partial(function, *arguments, **named)).result()
 
-def as_task(
-    method: Callable[..., Any], inner: object, arguments: tuple[Any, ...], named: dict[str, Any]
-) -> Callable[[], Awaitable[Any]]:
-    """Return the call of a method, asynchronous or not, for ``started``."""
+
+def as_task(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Callable[[], Awaitable[Any]]:
+    """Return the call of a function, asynchronous or not, for ``started``."""
 
     async def call() -> Any:
-        result = method(inner, *arguments, **named)
+        result = function(*arguments, **named)
         return await result if iscoroutine(result) else result
 
     return call
 
 
 def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
-    """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended."""
+    """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended, or ends."""
+
+    async def until_closed() -> _T:
+        try:
+            return await call()
+        except BaseException:
+            if trio.current_effective_deadline() == -inf:  # A caller who has cancelled does not look at the error.
+                raise InvalidInput("this ledger or cluster was closed during the call", code="closed") from None
+            raise
+
     try:
-        return portal.start_task_soon(call)
+        return portal.start_task_soon(until_closed)
     except RuntimeError as error:
         what, hint = "this ledger or cluster cannot be called", "Trio programs use p2pledger.connect"
         if "not running" in str(error):
@@ -116,21 +158,148 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
         raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None
 
 
+def _close_in(portal: BlockingPortal, close: Callable[[], object]) -> None:
+    try:
+        closing = started(portal, as_task(close))
+    except InvalidInput:  # Everything in a thread is closed before that ends.
+        return
+    closing.result()
+
+
 def _blocking(method: Callable[..., Any]) -> Callable[..., Any]:
     """Return a method that calls this one in the portal's thread, and waits for its result."""
 
     def wait(self: Blocking[Any], /, *arguments: Any, **named: Any) -> Any:
-        return started(self.portal, as_task(method, self.inner, arguments, named)).result()
+        return started(self.portal, as_task(method, self.inner, *arguments, **named)).result()
 
     return update_wrapper(wait, method)
 
 
+def _blocking_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
+    """Like ``_blocking``, in the thread of the client that is the first argument."""
+
+    def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
+        return client.run_trio(method, self.inner, client.inner, *arguments, **named)
+
+    return update_wrapper(wait, method)
+
+
+def wrapping(name: str, wrap: Callable[[Any], Any]) -> type[Any]:
+    """Return a base class with the attributes of the Trio class ``name``, and its methods passed through ``wrap``."""
+    base = lazy_methods(f"Wrapped{name}", METHODS[name], wrap)
+    for attribute in ATTRIBUTES[name].split():
+        setattr(base, attribute, forwarded("inner", attribute))
+    return base
+
+
 if TYPE_CHECKING:
-    from p2pledger._wrapped import BlockingCluster, BlockingLedger, BlockingLinkedLedgers
+    from p2pledger._wrapped import (
+        BlockingClient,
+        BlockingCluster,
+        BlockingEarlier,
+        BlockingLedger,
+        BlockingLightClient,
+        BlockingLinkedLedgers,
+        BlockingRelayer,
+    )
 else:
-    BlockingLedger = lazy_methods("BlockingLedger", LEDGER, _blocking)
-    BlockingCluster = lazy_methods("BlockingCluster", CLUSTER, _blocking)
-    BlockingLinkedLedgers = lazy_methods("BlockingLinkedLedgers", LINKED_LEDGERS, _blocking)
+    BlockingClient = wrapping("Client", _blocking)
+    BlockingCluster = wrapping("Cluster", _blocking)
+    BlockingEarlier = wrapping("Earlier", _blocking)
+    BlockingLedger = wrapping("Ledger", _blocking)
+    BlockingLightClient = wrapping("LightClient", _blocking_with_client)
+    BlockingLinkedLedgers = wrapping("LinkedLedgers", _blocking)
+    BlockingRelayer = wrapping("Relayer", _blocking)
+
+
+class Paged(Protocol[_T]):
+    async def page(self) -> list[_T]: ...
+
+    def close(self) -> None: ...
+
+
+class Buffered(Generic[_T]):
+    """A Trio stream whose pages are kept in Trio's thread, so that an interrupted reader loses none."""
+
+    def __init__(self, portal: BlockingPortal, inner: Paged[_T]) -> None:
+        self.portal, self.inner = portal, inner
+        self._unread: deque[_T] = deque()
+        self._filling = trio.Lock()
+
+    @property
+    def stale(self) -> Staleness | None:
+        """Set while a stream of events or executions has no current node, so that its silence means nothing."""
+        return getattr(self.inner, "stale", None)
+
+    async def _fill(self) -> bool:
+        """Return False at the end of the stream."""
+        async with self._filling:
+            if self._unread:
+                return True
+            self._unread.extend(page := await self.inner.page())
+            return bool(page)
+
+    def _rest(self) -> list[_T]:
+        return [self._unread.popleft() for _ in range(len(self._unread))]
+
+    def _close(self) -> None:
+        _close_in(self.portal, self.inner.close)
+
+
+class Stream(Buffered[_T]):
+    """An iterator that blocks until the next item. One thread reads it at a time."""
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> _T:
+        if self._unread or started(self.portal, self._fill).result():
+            return self._unread.popleft()
+        raise StopIteration
+
+    def page(self) -> list[_T]:
+        """Wait for an item, and return all that have arrived. The list is empty at the end."""
+        started(self.portal, self._fill).result()
+        return self._rest()
+
+    def close(self) -> None:
+        """Free the stream's connection, as its end does."""
+        self._close()
+
+
+def _opens(
+    opening: Callable[_P, AbstractAsyncContextManager[Any]], kind: Callable[[], type[_Wrapper]]
+) -> Callable[_P, _Wrapper]:
+    """Return a function that opens the same at once, as an instance of ``kind()`` with its own thread."""
+
+    def connect(*arguments: _P.args, **named: _P.kwargs) -> _Wrapper:
+        return object.__new__(kind())._open(opening(*arguments, **named))
+
+    return update_wrapper(connect, opening)
+
+
+class Earlier(BlockingEarlier, Blocking["index.Earlier"]):
+    """The queries of ``Client.at`` for any thread."""
+
+
+class Client(BlockingClient, Blocking[low.Client]):
+    """``p2pledger.Client`` for any thread."""
+
+    connect = staticmethod(_opens(low.Client.connect, lambda: Client))
+
+    def at(self, at: str | int) -> Earlier:
+        """Query an earlier state: ``with client.at("2026-03-02") as past``."""
+        opening = self.inner.at(at)
+        past = self.run_trio(opening.__aenter__)
+        return Earlier._part(self.portal, past, partial(opening.__aexit__, None, None, None))
+
+    def settlements(self) -> Stream[tuple[Outcome, ...]]:
+        """Return a stream of the final outcomes of this client's transactions, from now on."""
+        return Stream(self.portal, self.run_trio(as_task(self.inner.settlements)))
+
+    def follow(self) -> Stream[tuple[News, ...]]:
+        """Return a stream of the progress of this client's transactions from now on, also before they are final."""
+        return Stream(self.portal, self.run_trio(self.inner.follow))
 
 
 class Ledger(BlockingLedger, Blocking[api.Ledger]):
@@ -151,25 +320,55 @@ class Ledger(BlockingLedger, Blocking[api.Ledger]):
         return self.inner
 
     @property
+    def client(self) -> Client:
+        """The low-level client."""
+        return Client._part(self.portal, self.inner.client)
+
+    @property
     def market(self) -> Market[Outcome]:
         """Every operation as a method: ``ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
-    ) -> Iterator[p2pledger.client.api.events.Event]:
+    ) -> Stream[p2pledger.client.api.events.Event]:
         """Like ``p2pledger.Ledger.events``, as an iterator that blocks until the next event."""
-        events = self.inner.events(account, asset=asset, after=after, until=until)
-        while page := started(self.portal, events.page).result():
-            yield from page
+        return Stream(self.portal, self.inner.events(account, asset=asset, after=after, until=until))
 
     def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
-    ) -> Iterator[p2pledger.client.api.executions.Execution]:
+    ) -> Stream[p2pledger.client.api.executions.Execution]:
         """Like ``p2pledger.Ledger.executions``, as an iterator that blocks until the next execution."""
-        executions = self.inner.executions(account, after=after, until=until)
-        while page := started(self.portal, executions.page).result():
-            yield from page
+        return Stream(self.portal, self.inner.executions(account, after=after, until=until))
+
+
+connect = _opens(connecting.connect, lambda: Ledger)
+"""``p2pledger.connect`` for ``with``, with the same arguments; or without, until ``close``."""
+
+
+class LightClient(BlockingLightClient):
+    """``p2pledger.LightClient``, whose methods take a ``sync.Client``. Concurrent calls must use the same one."""
+
+    def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
+        from p2pledger.client.light import client
+
+        self.inner = client.LightClient(genesis, path)
+
+
+def audit_pool(client: Client, asset: bytes) -> PoolAudit:
+    """``p2pledger.audit_pool`` for any thread."""
+    from p2pledger.client.confidential import audit
+
+    return client.run_trio(audit.audit_pool, client.inner, asset)
+
+
+def write_opening(
+    client: Client, transaction: bytes, keypairs: Iterable[Keypair] = (), *, with_change: bool = False
+) -> bytes:
+    """``p2pledger.write_opening`` for any thread."""
+    from p2pledger.client.confidential import disclosing
+
+    return client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
 
 
 def like(
@@ -196,10 +395,10 @@ def like_cluster(kind: type[_T]) -> type[_T]:
 class Cluster(BlockingCluster, Blocking["local.Cluster"]):
     """``p2pledger.Cluster`` for ``with``, with the same arguments; any thread may use it."""
 
-    if TYPE_CHECKING:
-        _wanted: Callable[[], local.Cluster]
+    _wanted: Callable[[], AbstractAsyncContextManager[Any]] | None = None
+    """None for one of ``LinkedClusters``, which starts it."""
 
-    else:  # Type checkers see the precise signature in the base class.
+    if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
 
         def __init__(self, *arguments: Any, **named: Any) -> None:
             from p2pledger.cluster import local
@@ -208,57 +407,33 @@ class Cluster(BlockingCluster, Blocking["local.Cluster"]):
 
     def start(self) -> Self:
         """Start the cluster without a ``with`` block."""
-        return self if self._opened is not None else self._open(self._wanted())
+        return self if self._opened is not None or self._wanted is None else self._open(self._wanted())
 
     __enter__ = start
 
-    def __getattr__(self, name: str) -> Any:
-        if name in ("portal", "inner"):
-            hint = "Use it in a with block, or start it"
-            raise InvalidInput("the cluster is not running", hint=hint, code="not_running")
-        raise AttributeError(f"a cluster has no {name!r}")
+    if not TYPE_CHECKING:  # They would take it as a promise that every name exists.
+
+        def __getattr__(self, name: str) -> Any:
+            if name in ("portal", "inner"):
+                hint = "Use it in a with block, or start it"
+                raise InvalidInput("the cluster is not running", hint=hint, code="not_running")
+            raise AttributeError(f"a cluster has no {name!r}")
 
     def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """Connect as a party, or as any member by default. All the cluster's keys can sign."""
-        return Ledger(self.portal, started(self.portal, partial(self.inner.ledger, member, node)).result())
+        """Connect as a party, or as any member by default, until ``close`` or the cluster's end. All keys can sign."""
+        ledger = self.run_trio(self.inner.ledger, member, node)
+        return Ledger._part(self.portal, ledger, ledger.aclose)
 
-    @property
-    def directory(self) -> Path:
-        """The cluster's directory."""
-        return self.inner.directory
+    def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
+        """Open a low-level client as ``p2pledger.Cluster.connect`` does, until ``close`` or the cluster's end."""
+        client = self.run_trio(self.inner.client, member, node, oversees=oversees)
+        return Client._part(self.portal, client, client.aclose)
 
-    @property
-    def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes."""
-        return self.inner.nodes
-
-    @property
-    def genesis(self) -> Genesis:
-        """The genesis of the network."""
-        return self.inner.genesis
-
-    @property
-    def ahead_ms(self) -> int:
-        """How far the nodes' clocks are ahead of the machine's."""
-        return self.inner.ahead_ms
-
-    @property
-    def faults(self) -> tuple[str, ...]:
-        """The injected faults in force, one sentence each."""
-        return self.inner.faults
+    connect = client
 
 
-def _opens(opening: Callable[_P, AbstractAsyncContextManager[api.Ledger]]) -> Callable[_P, Ledger]:
-    """Opens the same, at once."""
-
-    def connect(*arguments: _P.args, **named: _P.kwargs) -> Ledger:
-        return Ledger.opened(opening(*arguments, **named))
-
-    return update_wrapper(connect, opening)
-
-
-connect = _opens(connecting.connect)
-"""``p2pledger.connect`` for ``with``, with the same arguments; or without, until ``close``."""
+class Relayer(BlockingRelayer, Blocking["relayer.Relayer"]):
+    """A relayer whose ``run`` blocks its thread until the ledgers are closed."""
 
 
 class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
@@ -270,12 +445,23 @@ class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
     def __getitem__(self, name: str) -> Ledger:
         return Ledger(self.portal, self.inner[name])
 
+    @property
+    def ledgers(self) -> dict[str, Ledger]:
+        """The ledgers by name."""
+        return {name: self[name] for name in self.inner.ledgers}
 
-def connect_linked(*directories: str | Path, member: str = "") -> LinkedLedgers:
+    def relayer(self, by: str | Mapping[str, str] = "") -> Relayer:
+        """Return a relayer between these ledgers, whose fees ``by`` pays."""
+        return Relayer._part(self.portal, self.run_trio(self.inner.relayer, by))
+
+
+def connect_linked(
+    *directories: str | Path, member: str = "", on_unreachable: Callable[[str], object] | None = None
+) -> LinkedLedgers:
     """``p2pledger.connect_linked`` for ``with``, with the same arguments; or without, until ``close``."""
     from p2pledger.services.relay import linked
 
-    return LinkedLedgers()._open(linked.connect_linked(*directories, member=member))
+    return LinkedLedgers()._open(linked.connect_linked(*directories, member=member, on_unreachable=on_unreachable))
 
 
 class LinkedClusters(Blocking["clusters.LinkedClusters"]):
@@ -287,12 +473,16 @@ class LinkedClusters(Blocking["clusters.LinkedClusters"]):
     if TYPE_CHECKING:
         inner: clusters.LinkedClusters
 
-    def __init__(self, **options: Any) -> None:
+    def __init__(
+        self,
+        *,
+        seed: int | None = None,
+        directory: str | Path | None = None,
+        relay: bool = True,
+        **options: Unpack[ClusterOptions],
+    ) -> None:
         from p2pledger.services.relay import clusters
 
-        self._open(clusters.linked_clusters(**options))
-        self.directory, self.ledgers = self.inner.directory, LinkedLedgers()
-        self.ledgers.portal, self.ledgers.inner = self.portal, self.inner.ledgers
-        self.clusters = {name: Cluster() for name in self.inner.clusters}
-        for name, cluster in self.clusters.items():
-            cluster.portal, cluster.inner = self.portal, self.inner.clusters[name]
+        self._open(clusters.linked_clusters(seed=seed, directory=directory, relay=relay, **options))
+        self.directory, self.ledgers = self.inner.directory, LinkedLedgers._part(self.portal, self.inner.ledgers)
+        self.clusters = {name: Cluster._part(self.portal, each) for name, each in self.inner.clusters.items()}

@@ -161,6 +161,7 @@ def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:
     assert len(programs) >= 5
     for number, program in enumerate(programs):
         (tmp_path / f"example_{number}.py").write_text(program, encoding="utf-8")
+    shutil.copy(REPOSITORY / "tests/client/typed_calls.py", tmp_path / "example_typed_calls.py")
     run(python, "-m", "mypy", "--strict", "--cache-dir", tmp_path / "types", *tmp_path.glob("example_*.py"))
 
 

@@ -152,6 +152,59 @@ $ p2pledger cluster down
 In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Responses
 display as tables. Both end with `close()`, or with the notebook.
 
+## Types
+
+The package is typed. `ledger.market` has a method for each operation, with a signature generated from its schema. So
+mypy and pyright report a misspelt operation or field, a missing field, and a float for an amount:
+
+<!-- runnable -->
+```python
+from p2pledger import sync
+
+with sync.Cluster(1, seed=7) as cluster, cluster.ledger("broker-1") as ledger:
+    ledger.market.transfer(source="broker-1", target="broker-2", asset="CNY@ICBC", amount="12.50").check()
+```
+
+The ledger checks the rest when the call runs: names, choices, the parts of a record such as a leg, and the fields of
+`do`, `draft`, `all_of` and `each_of`. To pass fields as `**terms`, make `terms` a `TypedDict` or a `dict[str, Any]`.
+
+## Threads, asyncio and Trio
+
+This page describes the classes and functions for Trio. `p2pledger.sync` and `p2pledger.aio` have each of them under the
+same name and with the same arguments: `connect`, `Ledger`, `Client`, `Cluster`, `LightClient`, `connect_linked`,
+`LinkedLedgers`, `audit_pool` and `write_opening`. Their `LinkedClusters` stands for `linked_clusters`.
+
+| | Trio | `aio` | `sync` |
+|---|---|---|---|
+| call a method | `await`, if it waits | `await` | call it |
+| read a stream | `async for` | `async for` | `for` |
+| close a ledger or client | `async with`, or `aclose()` | `async with`, or `aclose()` | `with`, or `close()` |
+
+Values, errors and `allow_stale` are the same in all three. `run_trio` runs any other Trio function in the thread of a
+ledger, client or cluster, and `inner` is the object that such a function takes. For example,
+`ledger.run_trio(ocf.export_package, ledger.client.inner, company, "out.zip")` exports a cap table, and
+`ledger.run_trio(wallet.pay, "broker-1", "12.50")` pays from an [RSCoin wallet](../market/rscoin.md).
+
+### Closing
+
+Closing a ledger frees its sockets, its outbox, its thread and the signer programs that it started from key files. Calls
+that still run raise an error. The ledgers and clients of a cluster last until you close them or the cluster ends.
+A stream of events frees its connections when it ends, is closed or is dropped.
+
+### Losing a node
+
+A client that loses its node moves to another one, unless it has named its node. It repeats a read there, and resubmits
+the same signed bytes, so nothing executes twice.
+
+| while no node answers | behaviour |
+|---|---|
+| `Ledger`, `LinkedLedgers`, `Client.transact` | wait, and raise `TimedOut` after `timeout_s`, or 60 s for a read |
+| streams of events and executions, the relayer | wait until they are closed |
+| reads of `Client`, `LightClient`, `audit_pool`, `write_opening` | raise `ConnectionLost`; the next call retries |
+
+`Client.submit`, `wait_settled`, `settlements`, `follow` and a block of `at` belong to one session, and raise
+`ConnectionLost` when it ends. A `Client.connect` without `places` knows only one address, and needs `reconnect`.
+
 ## Account events
 
 A cluster with an index (`p2pledger cluster up --index`, or `Cluster(index=True)`) reports every change to an account,
@@ -181,7 +234,7 @@ If other parties must sign, create a draft and send it to them as a file:
 from p2pledger import Draft, sync
 
 with sync.Cluster(seed=7) as cluster:
-    ledger, keys = cluster.ledger("broker-1"), cluster.inner.consortium.member_keys
+    ledger, keys = cluster.ledger("broker-1"), cluster.consortium.member_keys
     draft = ledger.draft("transfer", source="broker-1", target="broker-2", asset="CNY@ICBC", amount="12.50")
     draft.sign(keys["broker-1"]).save("gift.draft")
     print(Draft.load("gift.draft").text())
@@ -228,10 +281,10 @@ with sync.Cluster(1, seed=7) as cluster:
     ledger.all_of([("transfer", payment | {"target": name}) for name in ("broker-2", "broker-3")]).check()
 
     account = ledger.names().accounts["broker-1"]
-    print(ledger.portal.call(ledger.inner.client.obligations, account).statement.lines)
+    print(ledger.client.obligations(account).statement.lines)
 ```
 
-A `sync` ledger has no `operation` and no `client`. The last line shows how it calls a method of the [client](#client).
+`ledger.client` is the [low-level client](#low-level-client), which has every view of the ledger.
 
 ## Many transactions
 

@@ -634,7 +634,7 @@ class Cluster:
                 self._clients.discard(client)
 
     async def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
-        """Like ``connect``, but the client lasts as long as the cluster."""
+        """Like ``connect``, but the client lasts until its ``aclose`` or the cluster's end."""
         client: Client = await self._nursery.start(self._hold, self.connect(member, node, oversees=oversees))
         return client
 
@@ -658,7 +658,7 @@ class Cluster:
         async with connection as client:
             task_status.started(client)
             # If the session ends before, whoever uses the client is told by each of its calls.
-            await trio.sleep_forever()
+            await client.wait_closed()
 
     async def open_ledger(
         self, plans: Sequence[AssetPlan], holdings: Mapping[tuple[str, str], int], *, timeout_s: float = 60.0

@@ -29,10 +29,10 @@ def test_no_feature_hides_the_method_of_another(folder, base, path):
     assert [name for name, count in names.items() if count > 1] == []
 
 
-@pytest.mark.parametrize("wrapper", [sync.Ledger, sync.Cluster, sync.LinkedLedgers, aio.Ledger, aio.Cluster], ids=str)
-def test_a_wrapper_has_each_method_with_its_signature_and_docstring(wrapper):
-    name = wrapper.__name__
-    inner = getattr(p2pledger, name)
+@pytest.mark.parametrize("library", [sync, aio], ids=["sync", "aio"])
+@pytest.mark.parametrize("name", ["Client", "Cluster", "Ledger", "LinkedLedgers"])
+def test_a_wrapper_has_each_method_with_its_signature_and_docstring(library, name):
+    wrapper, inner = getattr(library, name), getattr(p2pledger, name)
     methods = {key for key, _ in inspect.getmembers(inner, inspect.isfunction) if key[0] != "_"} - NOT_WRAPPED[name]
     assert len(methods) > 10
     for key in methods | ({"__init__"} if name == "Cluster" else set()):

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -20,6 +22,9 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["connect"]
+
+_SIGNER_END_S: Final = 2.0
+"""A signer that still owes an answer stops later, in its thread."""
 
 
 @asynccontextmanager
@@ -45,21 +50,18 @@ async def connect(
 
     Raises InvalidInput for incomplete arguments, BadConfiguration for invalid files, and CannotConnect.
     """
+    keys = list(keys)
     if directory and not (host or port or genesis):
         remote = Remote(Path(directory))
         async with remote.connect(member, node) as client:
             if outbox:
                 client.keep_outbox(outbox)
             keypairs = [*map(_keypair, keys), *remote.consortium.member_keys.values()]
-            yield Ledger(
-                client,
-                keypairs,
-                remote.ahead_ms,
-                key_files=lambda: load_keys(remote.directory),
-                open_wallet=open_wallet,
-            )
+            key_files = partial(load_keys, remote.directory)
+            ledger = Ledger(client, keypairs, remote.ahead_ms, key_files=key_files, open_wallet=open_wallet)
+            async with _stopping_signers(ledger, keys):
+                yield ledger
         return
-    keys = list(keys)
     keypairs = [_keypair(key) for key in keys]
     if directory or not (host and port and genesis and keypairs):
         hint = "Give the directory of a cluster, or host, port, genesis and keys of a node"
@@ -75,7 +77,23 @@ async def connect(
                 await nodes.learn(client)
         if outbox:
             client.keep_outbox(outbox)
-        yield Ledger(client, keypairs, open_wallet=open_wallet)
+        async with _stopping_signers(ledger := Ledger(client, keypairs, open_wallet=open_wallet), keys):
+            yield ledger
+
+
+@asynccontextmanager
+async def _stopping_signers(ledger: Ledger, given: Sequence[object]) -> AsyncIterator[None]:
+    """Stop the programs of the external signers that came from key files. The ``given`` objects are the caller's."""
+    try:
+        yield
+    finally:
+        for keypair in ledger._keypairs:
+            if keypair.is_external and not any(keypair is each for each in given):
+                from p2pledger.engine.signers.external import ExternalSigner
+
+                with trio.CancelScope(shield=True, deadline=trio.current_time() + _SIGNER_END_S):
+                    if isinstance(keypair, ExternalSigner):
+                        await trio.to_thread.run_sync(keypair.close, abandon_on_cancel=True)
 
 
 def _keypair(key: str | Path | Keypair) -> Keypair:

@@ -142,7 +142,7 @@ class BallotCalls(LedgerBase):
     @checked
     async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
         """Return who voted how; or all votes that a party has as a holder, a customer or a proxy, cast or not."""
-        names = await self._names_again(fresh=True)
+        names = await self.names(fresh=True)
         party = await self._account(who, names) if who else b""
         answer = await self._answered(lambda: ballots_of(self.client, vote, party))
         return [ballot_of(line, names) for line in answer.statement.lines]

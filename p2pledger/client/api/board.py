@@ -93,6 +93,6 @@ class BoardCalls(LedgerBase):
     @checked
     async def negotiations(self, who: str) -> list[Posting]:
         """Return the open indications, requests and quotes by a party or to it."""
-        names = await self._names_again(fresh=True)
+        names = await self.names(fresh=True)
         party = await self._account(who, names)
         return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)

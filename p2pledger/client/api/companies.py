@@ -171,20 +171,20 @@ class CompanyCalls(LedgerBase):
     @checked
     async def cap_table(self, company: str) -> Ownership:
         """Return a company's classes, pools, holders and certificates. ``p2pledger.services.ocf`` has past dates."""
-        account = await self._account(company, names := await self._names_again(fresh=True))
+        account = await self._account(company, names := await self.names(fresh=True))
         answer = await self._answered(lambda: cap_table_of(self.client, account))
         return ownership_of(answer.statement, names)
 
     @checked
     async def certificate_chain(self, company: str, label: str) -> list[Certificate]:
         """Return a share certificate with its predecessors and successors, the oldest first."""
-        account = await self._account(company, names := await self._names_again(fresh=True))
+        account = await self._account(company, names := await self.names(fresh=True))
         answer = await self._answered(lambda: chain_of(self.client, account, label))
         return [certificate_of(line, names) for line in answer.statement.lines]
 
     @checked
     async def vesting(self, company: str, grant: str) -> Grant:
         """Return an option grant with its instalments, and what has vested by today."""
-        account = await self._account(company, names := await self._names_again(fresh=True))
+        account = await self._account(company, names := await self.names(fresh=True))
         answer = await self._answered(lambda: vesting_of(self.client, account, grant))
         return grant_of(answer.statement, names)

@@ -163,6 +163,8 @@ class Stream(Generic[_EventT]):
     node has one, ``not_entitled`` if the account may not be read, or ``foreign_cursor`` for another network's cursor.
     """
 
+    _index: Index | None = None
+
     def __init__(
         self,
         client: Questions,
@@ -181,7 +183,6 @@ class Stream(Generic[_EventT]):
         self._account, self._asset = account, asset
         self._from_now = after == "now"
         self._position = Position() if after in ("", "now") else position_of(after)
-        self._index: Index | None = None
         self._is_known = False
         """There was an index. If there is none now, it will come back."""
         self._called: dict[bytes, str] = {b"": ""}
@@ -229,6 +230,7 @@ class Stream(Generic[_EventT]):
             if isinstance(self._until, int):
                 events = [event for event in events if event.height <= self._until]
                 if not events and (answer.next.height > self._until or (is_stuck and answer.height >= self._until)):
+                    self.close()
                     return []
             if events:
                 return events
@@ -257,10 +259,14 @@ class Stream(Generic[_EventT]):
         self.stale = mark
 
     def close(self) -> None:
-        """Ends the session with the index, which otherwise lasts as long as the client. Reading on opens another."""
+        """End the session with the index, as a stream does that ends or is dropped. Reading on opens another."""
         if self._index is not None:
             self._index.hang_up()
             self._index = None
+
+    def __del__(self) -> None:
+        if self._index is not None:
+            self._index.hang_up_soon()
 
     async def _learn(self, *, fresh: bool) -> Names:
         names = await self._names_of(fresh)

@@ -21,6 +21,14 @@ def lazy_methods(name: str, table: Mapping[str, str], wrap: Callable[[Any], Any]
     return base
 
 
+def forwarded(holder: str, name: str) -> property:
+    """Return a property that stands for the attribute ``name`` of the object in the attribute ``holder``."""
+    return property(
+        lambda self: getattr(getattr(self, holder), name),
+        lambda self, value: setattr(getattr(self, holder), name, value),
+    )
+
+
 class _LazyMethod:
     """Replaces itself at its first use. Until then it stands for the method, also to ``inspect`` and ``mock``."""
 

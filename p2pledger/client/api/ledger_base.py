@@ -10,11 +10,9 @@ from dataclasses import replace
 from decimal import Decimal
 from functools import cache, lru_cache, partial
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-import trio
-
-from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
+from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, Intent
 from p2pledger.client.api.expiry import with_expiry
 from p2pledger.client.api.market import Market
@@ -28,6 +26,7 @@ from p2pledger.client.api.shared_reads import Asked, ReadAhead
 from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
 from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.failover import answered
 from p2pledger.engine.rpc.staleness import preparing
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.codec import U64_MAX, encode
@@ -53,7 +52,7 @@ _OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
 _UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
 """Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
 
-Written = str | int | bool | Decimal | Sequence[Any] | Mapping[str, Any] | None
+Written = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A value as people write it. None omits a field."""
 
 
@@ -79,7 +78,17 @@ class LedgerBase:
         self._open_wallet = open_wallet
         self._ahead_ms = ahead_ms or (lambda: 0)
         self.client = client
-        self._resolver = Resolver(client, keypairs, key_files, partial(self.names, fresh=True))
+        self._resolver = Resolver(client, keypairs, key_files, self._read_names)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Close the ledger's client, as the end of ``async with ledger`` does. Closing twice is harmless."""
+        await self.client.aclose()
 
     @property
     def _keypairs(self) -> tuple[Keypair, ...]:
@@ -273,7 +282,7 @@ class LedgerBase:
 
     async def operation(self, name: str, /, **fields: Written) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
-        return (await self._made([(name, self._plain_fields(name, fields))]))[0]
+        return (await self._answered(partial(self._made, [(name, self._plain_fields(name, fields))])))[0]
 
     async def signing(self, operations: Sequence[Operation], *, payer: str = "") -> tuple[bytes, list[Keypair]]:
         """Return the fee payer and the local keys for ``client.transact``. Raises InvalidInput ``no_key``.
@@ -347,31 +356,23 @@ class LedgerBase:
         return await self._answered(ask)
 
     async def _names_with(self, account: str, fresh: bool) -> Names:
-        known = await self._names_again(fresh)
+        known = await self.names(fresh=fresh)
         return await self._answered(lambda: with_accounts(self.client, known, account))
 
-    async def _names_again(self, fresh: bool) -> Names:
-        return await self._answered(lambda: self.names(fresh=fresh))
-
     async def _answered(self, ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
-        """What ``ask`` finds out. Where the session is lost, a node that answers is asked again."""
-        self.client.check_loop()
-        with trio.move_on_after(timeout_s):
-            while True:
-                try:
-                    return await ask()
-                except ConnectionLost:
-                    await self.client.reconnect()
-        hint = "Try again: nothing was sent"
-        raise TimedOut(f"no node answered within {timeout_s:g} s", why=self.client.why_late, hint=hint)
+        return await answered([self.client], ask, timeout_s)
 
     async def names(self, *, fresh: bool = False) -> Names:
         """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
+        self._resolver.drop_outdated()
+        known = None if fresh else self._resolver.all_names
+        return known or await self._answered(self._read_names)
+
+    async def _read_names(self) -> Names:
         resolver = self._resolver
         resolver.drop_outdated()
-        if resolver.all_names is None or fresh:
-            keys = resolver.read_key_files()
-            resolver.all_names = replace(await all_names(self.client), keys=keys)
+        keys = resolver.read_key_files()
+        resolver.all_names = replace(await all_names(self.client), keys=keys)
         return resolver.all_names
 
 

@@ -1,27 +1,44 @@
-"""Offers every ledger operation as a method, with a signature and docstring for ``help`` and completion."""
+"""Offers every ledger operation as a method, with a signature and docstring for ``help`` and completion.
+
+Type checkers read the signatures from ``generated/operations.py``, which no program loads.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from inspect import Parameter, Signature, getdoc, signature
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from p2pledger.primitives.notation.descriptions import expected, meant
 from p2pledger.primitives.notation.operations import may_be_left_out
 from p2pledger.primitives.notation.values import NAMES
 
+if TYPE_CHECKING:
+    from p2pledger.client.api.generated.operations import Operations
+else:
+    Operations = Generic
+
 __all__ = ["Market"]
 
 _T = TypeVar("_T")
+IMPLIED: Final = {
+    "cancel_trading_order": ("", "by"),
+    "cast_ballot": ("", "asset"),
+    "enter_trading_order": ("replaces", "by book side quantity price"),
+    "halt_book": ("", "by"),
+    "set_book_phase": ("", "by"),
+    "set_calendar": ("zone", "utc_offset"),
+}
+"""Operation -> a field that must be given, if any, and the required fields that a ``Ledger`` then fills in."""
 
 
-class Market(Generic[_T]):
+class Market(Operations[_T]):
     """``market.issue(asset="CNY@ICBC", target="broker-1", amount="12.50")`` is ``do("issue", ...)`` of its ledger."""
 
     def __init__(self, do: Callable[..., _T]) -> None:
         self._do = do
 
-    def __getattr__(self, name: str) -> Callable[..., _T]:
+    def _method(self, name: str) -> Callable[..., _T]:
         from p2pledger.client.api.zones import ZONED
 
         kind = NAMES.get(name)
@@ -37,15 +54,18 @@ class Market(Generic[_T]):
             told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
         operation.__name__ = operation.__qualname__ = name
         operation.__doc__ = "\n\n".join([getdoc(kind) or "", "\n".join(told)])
+        implied = IMPLIED.get(name, ("", ""))[1].split()
+        is_optional = {field.name: may_be_left_out(kind, field) or field.name in implied for field in kind.form}
         fields = [
-            Parameter(
-                field.name, Parameter.KEYWORD_ONLY, default=None if may_be_left_out(kind, field) else Parameter.empty
-            )
-            for field in kind.form
+            Parameter(field, Parameter.KEYWORD_ONLY, default=None if optional else Parameter.empty)
+            for field, optional in (is_optional | ({"zone": True} if name == ZONED else {})).items()
         ]
         *options, _ = signature(operation).parameters.values()
         operation.__signature__ = Signature([*fields, *options])  # type: ignore[attr-defined]
         return operation
+
+    if not TYPE_CHECKING:  # They would take it as a promise that every name exists.
+        __getattr__ = _method
 
     def __dir__(self) -> list[str]:
         return list(NAMES)

@@ -221,7 +221,7 @@ class OfferingCalls(LedgerBase):
     @checked
     async def subscriptions(self, offering: str | bytes = "", who: str = "") -> list[Subscription]:
         """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
-        names = await self._names_again(fresh=True)
+        names = await self.names(fresh=True)
         party = (await self._account(who, names)).hex() if who else ""
         answer = await self._answered(lambda: subscriptions_of(self.client, names, offering, party))
         return [subscription_of(line, names) for line in answer.statement.lines]

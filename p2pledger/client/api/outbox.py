@@ -172,7 +172,7 @@ class Outbox:
     @property
     def transactions(self) -> Mapping[bytes, bytes]:
         """The signed bytes, by id, of the transactions without a known outcome."""
-        return {kept.id: kept.signed for kept in self._kept.values()}
+        return {kept.id: kept.signed for kept in list(self._kept.values())}  # Other threads read it too.
 
     def named(self, name: str) -> Kept | None:
         """Return the transaction with this idempotency key."""

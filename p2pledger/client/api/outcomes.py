@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
+from typing import Self
 
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.chain.transactions import Open, Operation
@@ -76,7 +77,7 @@ class Outcome:
         rows = [("outcome", sentence_of(self.code)), ("rule", self.rule), ("height", f"{self.height:,}")]
         return html_table([row for row in (*rows, ("made", self.made), ("transaction", self.id.hex())) if row[1]])
 
-    def check(self) -> Outcome:
+    def check(self) -> Self:
         """Return this outcome if the transaction succeeded, else raise ``Refused``."""
         if not self.ok:
             raise Refused(self)

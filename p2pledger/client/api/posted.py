@@ -6,10 +6,11 @@ signature for another.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import field
 from datetime import timedelta
 from functools import partial
+from typing import TypeVar
 
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.drafts import Draft, aligned, operation_rows
@@ -20,6 +21,7 @@ from p2pledger.client.api.program_files import with_terms
 from p2pledger.client.api.references import identifier_named
 from p2pledger.client.api.signing import keys_for
 from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.failover import answered
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -44,6 +46,8 @@ from p2pledger.primitives.text.typed_text import narrow
 from p2pledger.primitives.text.typed_times import read_time
 
 __all__ = ["PostedDraft", "PostedDrafts"]
+
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +109,12 @@ class PostedDrafts:
         self.client, self.names = client, names
         self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
 
-    async def get(self, identifier: bytes) -> PostedDraft:
-        draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
-        return replace(draft, names=await with_terms(self.client, draft.names, draft.operations))
+    async def get(self, identifier: bytes, *, has_sent: bool = False) -> PostedDraft:
+        async def ask() -> PostedDraft:
+            draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
+            return replace(draft, names=await with_terms(self.client, draft.names, draft.operations))
+
+        return await answered([self.client], ask, self._timeout_s, has_sent=has_sent)
 
     async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
         """Return the drafts that concern a party, earliest deadline first."""
@@ -132,10 +139,10 @@ class PostedDrafts:
             ):
                 return self._checked(line, line.id)
         post = PostDraft(by, body.salt, operations, _deadline_ms(deadline, max(now_ms, ledger_ms)))
-        asked = (await self.client.signers(operations)).statement.accounts
+        asked = (await self._answered(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
-        return await self.get(post.id)
+        return await self.get(post.id, has_sent=True)
 
     def _signature(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
         """The operations by which an account signs; none if it has signed."""
@@ -160,7 +167,7 @@ class PostedDrafts:
             at = outcome.operation  # People count the operations of the draft.
             replace(outcome, operation=at - 1 if 0 < at < WHOLE_TRANSACTION else WHOLE_TRANSACTION).check()
             break
-        return await self.get(identifier)
+        return await self.get(identifier, has_sent=True)
 
     async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
         """Return the transaction that ``sign`` would send, for an account with several key holders."""
@@ -178,16 +185,19 @@ class PostedDrafts:
         if (await self.get(identifier)).status != "declined":
             decline = operation_of("decline_draft", {"draft": identifier, "by": by, "reason": reason}, self.names)
             (await self._send([decline], by)).check()
-        return await self.get(identifier)
+        return await self.get(identifier, has_sent=True)
 
     async def _send(self, operations: Sequence[Operation], by: bytes) -> Outcome:
-        keypairs = await keys_for(self.client, [by], self._keypairs, self.names)
+        keypairs = await self._answered(partial(keys_for, self.client, [by], self._keypairs, self.names))
         return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
 
     async def _lines(self, party: bytes) -> tuple[list[DraftLine], int]:
         """With the time of the newest block."""
-        found = (await all_pages(partial(self.client.posted_drafts, party))).statement
+        found = (await self._answered(lambda: all_pages(partial(self.client.posted_drafts, party)))).statement
         return list(found.lines), found.time_ms
+
+    async def _answered(self, ask: Callable[[], Awaitable[_T]]) -> _T:
+        return await answered([self.client], ask, self._timeout_s)
 
     def _checked(self, line: DraftLine, identifier: bytes) -> PostedDraft:
         # An ended draft has no content to check, so it must never lead to a signature.
@@ -247,14 +257,13 @@ class PostedDraftCalls(LedgerBase):
     async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
         """Return the open drafts that a party has posted or is asked to sign; with ``ended``, also the others."""
         drafts, account = await self._posted(who)
-        return await self._answered(lambda: drafts.of(account, ended=ended))
+        return await drafts.of(account, ended=ended)
 
     @checked
     async def posted(self, draft: str | bytes) -> PostedDraft:
         """Return the posted draft with this ``id`` or unique prefix."""
-        drafts = PostedDrafts(self.client, (), await self._names_again(fresh=True))
-        identifier = await self._draft_id(draft)
-        return await self._answered(lambda: drafts.get(identifier))
+        drafts = PostedDrafts(self.client, (), await self.names(fresh=True))
+        return await drafts.get(await self._draft_id(draft))
 
     @checked
     async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
@@ -275,5 +284,5 @@ class PostedDraftCalls(LedgerBase):
         return await self._answered(lambda: identifier_named(self.client, "draft", draft))
 
     async def _posted(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
-        names = await self._answered(lambda: self.names(fresh=True), timeout_s)
+        names = await self._answered(self._read_names, timeout_s)
         return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._account(who, names)

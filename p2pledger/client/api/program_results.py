@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Self
 
 from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.client.programs.values import Amount, Event
@@ -61,7 +61,7 @@ class ProgramOutcome(Outcome):
     events: tuple[Event, ...] | None = field(default=(), compare=False)
     failure: Failure | None = field(default=None, compare=False)
 
-    def check(self) -> ProgramOutcome:
+    def check(self) -> Self:
         """Return this outcome if the transaction succeeded, else raise ``Refused`` with the reason and the line."""
         if self.ok:
             return self

@@ -20,6 +20,7 @@ from p2pledger.client.api.resolver import for_display
 from p2pledger.client.programs.values import Arguments
 from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.failover import answered
 from p2pledger.engine.rpc.staleness import preparing
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.notation.values import Names
@@ -144,7 +145,7 @@ class ProgramCalls(LedgerBase):
     @checked
     async def verify_program(self, program: str | bytes, source: str | os.PathLike[str] = "") -> Verification:
         """Compile the published source, or a file, and compare it with the deployed code and the published ABI."""
-        names = await self._names_again(fresh=True)
+        names = await self.names(fresh=True)
         line = await self._answered(lambda: program_named(self.client, names, program))
         return await self._answered(lambda: program_calls.verified(self.client, names, line, source), 180.0)
 
@@ -197,4 +198,5 @@ class ProgramCalls(LedgerBase):
         for number, files in enumerate(later if outcome.ok else ()):
             key = once and f"{once} file {number}"
             (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
-        return await self._answered(lambda: program_calls.outcome_of(self.client, prepared, outcome, expected))
+        details = partial(program_calls.outcome_of, self.client, prepared, outcome, expected)
+        return await answered([self.client], details, has_sent=True)

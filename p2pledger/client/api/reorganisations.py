@@ -99,11 +99,11 @@ class ReorganisationCalls(LedgerBase):
     async def reorganisation(self, action: str) -> Reorganisation:
         """Return a split, merger, tender or the like. ``market.announce_reorganisation`` announces one."""
         answer = await self._answered(lambda: reorganisation_named(self.client, action))
-        return reorganisation_of(answer.statement, await self._names_again(fresh=True))
+        return reorganisation_of(answer.statement, await self.names(fresh=True))
 
     @checked
     async def outturns(self, who: str) -> list[ExpectedOutturn]:
         """Return a party's elections, and what announced reorganisations would bring it."""
-        party = await self._account(who, names := await self._names_again(fresh=True))
+        party = await self._account(who, names := await self.names(fresh=True))
         answer = await self._answered(lambda: outturns_of(self.client, party))
         return [outturn_of(line, names) for line in answer.statement.lines]

@@ -141,18 +141,18 @@ class RestrictionCalls(LedgerBase):
     async def restrictions(self, asset: str) -> ShareRestrictions:
         """Return the transfer restrictions of a share. ``market.restrict_transfers`` sets them."""
         answer = await self._answered(lambda: self.client.restrictions(asset_id(asset)))
-        return restrictions_of(answer.statement, await self._names_again(fresh=True))
+        return restrictions_of(answer.statement, await self.names(fresh=True))
 
     @checked
     async def sale(self, sale: str | bytes) -> Sale:
         """Return a sale of restricted shares, or a drag-along. ``market.offer_sale`` and ``propose_drag`` make them."""
         answer = await self._answered(lambda: sale_named(self.client, sale))
-        return sale_of(answer.statement, await self._names_again(fresh=True))
+        return sale_of(answer.statement, await self.names(fresh=True))
 
     @checked
     async def sales(self, who: str) -> list[Sale]:
         """Return the open sales and drag-alongs by a party, to it, or on which it may have a right."""
-        names = await self._names_again(fresh=True)
+        names = await self.names(fresh=True)
         party = await self._account(who, names)
         answer = await self._answered(lambda: sales_of(self.client, party))
         return [sale_of(line, names) for line in answer.statement.lines]

@@ -37,7 +37,7 @@ class SignatureCalls(LedgerBase):
         """
         status = await self._answered(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
-        await self._names_again(fresh=True)  # It also reads the key files.
+        await self.names(fresh=True)  # It also reads the key files.
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
         if not signing:
@@ -59,5 +59,5 @@ class SignatureCalls(LedgerBase):
     @checked
     async def recovery(self, who: str) -> Recovery:
         """Return an account's keys, guardians and latest recovery."""
-        account = await self._account(who, await self._names_again(fresh=True))
+        account = await self._account(who, await self.names(fresh=True))
         return (await self._answered(lambda: self.client.recovery(account))).statement

@@ -103,6 +103,11 @@ class _Stream(ABC, Generic[_T]):
         told = await self.next_as_told()
         return self._items(told) if isinstance(told, Settled) else told
 
+    async def page(self) -> list[tuple[_T, ...]]:
+        """Return the next message in a list, as the streams of a ``Ledger`` do. It is empty after ``close``."""
+        told = await anext(self, None)
+        return [] if told is None else [told]
+
     async def next_as_told(self) -> tuple[_T, ...] | Settled:
         """The same without an item for each: outcomes in columns, as the node sent them, for who hears of very many."""
         self._client.check_loop()

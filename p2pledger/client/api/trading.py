@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import astuple, field, fields, replace
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack
 
 import trio
 
@@ -133,6 +133,30 @@ class OrderOutcome(Outcome):
 
     order: TradingOrder | None = field(default=None, compare=False)
 
+    if TYPE_CHECKING:
+
+        def check(self) -> _AcceptedOrder: ...
+
+
+if TYPE_CHECKING:
+
+    @dataclass(frozen=True, slots=True)
+    class _AcceptedOrder(OrderOutcome):
+        """``| Any`` is typeshed's way to allow a test for a rare None without demanding one."""
+
+        order: TradingOrder | Any = None
+
+
+class OrderFields(TypedDict, total=False):
+    """The fields of ``enter_trading_order`` that ``buy`` and ``sell`` do not name."""
+
+    salt: str | bytes | None
+    expires_ms: str | int | Decimal | None
+    self_trade: str | int | None
+    reference: str | int | Decimal | None
+    account: str | bytes | None
+    replaces: str | bytes | int | None
+
 
 def _converted(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
     """Build a record from the fields of the same names in responses."""
@@ -257,7 +281,7 @@ class TradingCalls(LedgerBase):
         time_in_force: str = "",
         once: str = "",
         timeout_s: float = 60.0,
-        **fields: Written,
+        **fields: Unpack[OrderFields],
     ) -> OrderOutcome:
         """Enter a bid at the limit ``price``, or a ``market`` order that it caps. The outcome has the ``order``.
 
@@ -282,7 +306,7 @@ class TradingCalls(LedgerBase):
         time_in_force: str = "",
         once: str = "",
         timeout_s: float = 60.0,
-        **fields: Written,
+        **fields: Unpack[OrderFields],
     ) -> OrderOutcome:
         """Enter an ask, with the arguments of ``buy``."""
         terms = order_terms(price, market, time_in_force, **fields)

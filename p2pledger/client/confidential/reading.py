@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
-from p2pledger.client.api.client import Client, RequestFailed, Viewed
+from p2pledger.client.api.client import Client, PartyAnswer, RequestFailed, Viewed
 from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.engine.ledger.tables import Account, Table
+from p2pledger.engine.rpc.queries import failure_of, reply_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, asset_text
@@ -88,8 +89,13 @@ class Policies:
             except RequestFailed as error:
                 if error.code != "not_entitled":
                     raise
-                if not self._is_secret or any(is_node_of(self._client, member) for member in self._trusted):
+                if not self._is_secret:
                     return Policy.decode((await self._client.party(account)).policy)
+                if any(is_node_of(self._client, member) for member in self._trusted):
+                    answer = await self._client.ask_node("party", account)  # ``party`` may move to any other node.
+                    if answer.code:
+                        raise failure_of("party", answer.code, answer.result) from None
+                    return Policy.decode(reply_of(PartyAnswer, "party", answer.result).policy)
                 what = f"node {self._client.node.name} would learn the parties, because the network is closed"
                 raise InvalidInput(what, hint="Connect to the keeper's node, or your own", code=error.code) from None
         if account not in self._rows:

@@ -39,6 +39,7 @@ from p2pledger.client.confidential.notes import (
     read_as_owner,
 )
 from p2pledger.client.confidential.reading import Policies, all_pools, local_seeds, note_pages, pool_of
+from p2pledger.engine.rpc.failover import answered
 from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
@@ -205,11 +206,13 @@ class Wallet:
 
         A keeper that answers also reveals the notes of keys that the account has lost.
         """
-        _, pools = await all_pools(self._client)
-        keys, notes = (
-            await self._keys(Policies(self._client, is_secret=False)),
-            await self._scan(pool_of(pools, asset).asset),
-        )
+
+        async def read() -> tuple[list[Keypair], dict[bytes, tuple[Contents, bool]]]:
+            _, pools = await all_pools(self._client)
+            keys = await self._keys(Policies(self._client, is_secret=False))
+            return keys, await self._scan(pool_of(pools, asset).asset)
+
+        keys, notes = await answered([self._client], read, timeout_s)
         with trio.move_on_after(5), suppress(P2PLedgerError):
             async with self._attempt(asset, secrets.token_hex(16), (), []) as attempt:
                 for listed in attempt.position.notes:  # The keeper's word must not hide a note.

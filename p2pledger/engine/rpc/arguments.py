@@ -59,6 +59,11 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
     return call
 
 
+def same_arguments(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
+    """Show type checkers the parameters of ``model`` for a blocking function that passes its own on to it."""
+    return lambda blocking: blocking
+
+
 def _lacking(hint: Any, value: Any) -> str:
     """What a value of this annotation is, in words, where this one is none."""
     if hint in (str, bytes, bool) and type(value) is hint:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import field, replace
 from itertools import count
 from typing import Any, Final, Self, TypeVar
@@ -131,10 +131,13 @@ class Connection:
         """Other sessions that end with this client."""
         self.places: Callable[[], Sequence[Place]] = lambda: ()
         """Where nodes are now that will do as well."""
+        self._has_places = False
+        """Whether ``connect`` was given ``places``, and not just one address."""
         self.before_submit: Callable[[], Awaitable[None]] | None = None
         """Called before anything is submitted: a client of a node that takes nothing moves to another one."""
         self.is_closed = False
         """The client is done: there will be no other session."""
+        self._closed = trio.Event()
 
     @classmethod
     @asynccontextmanager
@@ -176,7 +179,7 @@ class Connection:
             raise failure or CannotConnect("no node is running")
 
         client._opening, client._trouble, client._local = open_again, trouble, local
-        client.places = places or (lambda: (first,))
+        client.places, client._has_places = places or (lambda: (first,)), places is not None
         failure: BaseException | None = None
         async with trio.open_nursery() as nursery:
             client._nursery = nursery
@@ -185,15 +188,29 @@ class Connection:
                 yield client
             except BaseException as error:  # Raised again below, outside of the nursery, which would wrap it.
                 failure = error
-            client._opening, client.is_closed = None, True
-            client.hang_up()
-            for beside in client._beside:
-                beside.hang_up()
-            for scope in client._task_scopes:
-                scope.cancel()
-            client._close()
+            client._shut_down()
         if failure is not None:
             raise failure
+
+    async def aclose(self) -> None:
+        """Close the client before its ``async with`` block or its cluster ends. Closing twice is harmless."""
+        self.check_loop()
+        self._shut_down()
+        for connection in (self, *self._beside):
+            await connection._over.wait()
+
+    async def wait_closed(self) -> None:
+        """Wait until the client is closed. A lost session does not close it."""
+        await self._closed.wait()
+
+    def _shut_down(self) -> None:
+        self._opening, self.is_closed = None, True
+        self._closed.set()
+        for connection in (self, *self._beside):
+            connection.hang_up()
+        for scope in self._task_scopes:
+            scope.cancel()
+        self._close()
 
     async def reconnect(self) -> None:
         """Replace a lost session, waiting without limit for a node to answer.
@@ -219,6 +236,7 @@ class Connection:
                 except (CannotConnect, NodeRefused) as error:
                     self.unreachable = str(error)
                     return False
+                self._require_open(session)
                 self._session, self._is_lost, self._over, self.unreachable = session, False, trio.Event(), ""
                 self._nursery.start_soon(self._run)
             self._is_resting = False
@@ -270,6 +288,11 @@ class Connection:
         """End the session. ``reconnect`` opens a new one."""
         self._session.end("closed", "the client hangs up")
 
+    def hang_up_soon(self) -> None:
+        """Like ``hang_up``, from any thread or from a finaliser."""
+        with suppress(trio.RunFinishedError):
+            self._loop.run_sync_soon(self.hang_up)
+
     async def go_back(self, height: int) -> None:
         """Forget everything above this height, and abandon pending transactions, after a snapshot was restored."""
         self.times_restored += 1
@@ -282,14 +305,19 @@ class Connection:
         """
         if self._local is None or self._nursery is None:
             raise self.lost()
-        other = kind(await _session_at(place, self._genesis, self._local), self._genesis)
-        if self.is_closed:
-            other.hang_up()
-            raise self.lost()
+        session = await _session_at(place, self._genesis, self._local)
+        self._require_open(session)
+        other = kind(session, self._genesis)
         self._beside = [one for one in self._beside if not one._is_lost] + [other]
         other.seen_height = self.seen_height
         self._nursery.start_soon(other._run)
         return other
+
+    def _require_open(self, new: Session) -> None:
+        """Drop a new session if the client was closed during its handshake."""
+        if self.is_closed:
+            new.close()
+            raise self.lost()
 
     @property
     def why_late(self) -> str:

@@ -4,20 +4,23 @@ A client looks for another node when an answer is marked stale, when its node ta
 has been silent for some seconds. It asks the other nodes over sessions of their own, and leaves its node only for one
 that is current, so a network without a quorum costs no session. An answer from below a height that the client has
 already seen counts as stale.
+
+A read whose session is lost tries each known node once, and is repeated there. Calls that should also outlast the
+restart of their only node run in ``answered``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from math import inf
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.background import background_tasks
-from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Place, Question
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Place, Question, TimedOut
 from p2pledger.engine.rpc.staleness import accept, is_allowed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Submitted
@@ -39,6 +42,9 @@ _SEARCH_PAUSE_S: Final = 1.0
 _MIN_PAUSE_S: Final = 0.01
 _MAX_PAUSE_S: Final = 0.25
 _LEARN_EVERY_S: Final = 60.0
+_MAX_LOSSES: Final = 3
+"""Sessions that one read may replace. A node may accept each session and then drop it."""
+_T = TypeVar("_T")
 _Answer: TypeAlias = Answer | MarkedAnswer
 _HEIGHT_FIRST: Final = frozenset({"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"})
 """Queries whose result begins with the node's final height."""
@@ -96,14 +102,20 @@ class Failover(Connection):
 
     async def _read(self, kind: str, arguments: tuple[Value, ...]) -> _Answer:
         """Return the answer of a current node. Raises ``StaleAnswer`` outside of ``allow_stale`` if there is none."""
-        began_s, pause_s = trio.current_time(), _MIN_PAUSE_S
+        began_s, pause_s, losses = trio.current_time(), _MIN_PAUSE_S, 0
         while True:
             moves, seen = self._moves, self.seen_height
             try:
                 answer, mark = await self._read_once(kind, arguments, seen)
             except ConnectionLost:
-                if moves == self._moves or self.is_closed:
+                if self.is_closed:
                     raise
+                if moves == self._moves:
+                    losses += 1
+                    if losses > _MAX_LOSSES or not (self._has_places or self._others()):
+                        raise
+                    if not await self.try_reconnect():
+                        raise
                 continue
             if mark is None:
                 return answer
@@ -240,6 +252,28 @@ class Failover(Connection):
         if self.learn_places is not None and not node._is_lost:
             with suppress(P2PLedgerError):
                 await self.learn_places(node)
+
+
+async def answered(
+    clients: Sequence[Connection], ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0, *, has_sent: bool = False
+) -> _T:
+    """Return the result of ``ask``, which must only read. After a lost session it waits for a node and asks again.
+
+    ``has_sent`` tells a caller who times out that the transaction before this read is final.
+    """
+    for client in clients:
+        client.check_loop()
+    pause_s = _MIN_PAUSE_S
+    with trio.move_on_after(timeout_s):
+        while True:
+            try:
+                return await ask()
+            except ConnectionLost:
+                if not all([await client.try_reconnect() for client in clients]):
+                    await trio.sleep(pause_s := min(2 * pause_s, _SEARCH_PAUSE_S))
+    why = " | ".join(filter(None, (client.why_late for client in clients)))
+    hint = "The transaction is final: do not send it again" if has_sent else "Try again: nothing was sent"
+    raise TimedOut(f"no node answered within {timeout_s:g} s", why=why, hint=hint)
 
 
 def _is_fit(standing: NodeStanding, to_submit: bool) -> bool:

@@ -18,6 +18,7 @@ import trio
 
 from p2pledger.client.access.remote import Remote
 from p2pledger.client.api.client import ConnectionLost, TimedOut
+from p2pledger.engine.rpc.arguments import same_arguments
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.services.importing.cells import Format
@@ -97,6 +98,7 @@ async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
         yield
 
 
+@same_arguments(import_market)
 def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
     """``import_market`` for programs without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
     return trio.run(partial(import_market, files, directory, **options))

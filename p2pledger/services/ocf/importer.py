@@ -18,6 +18,7 @@ import trio
 from p2pledger.client.access.remote import Remote
 from p2pledger.client.api.cap_table import cap_table_of
 from p2pledger.client.api.client import ConnectionLost, Outcome, RequestFailed, TimedOut
+from p2pledger.engine.rpc.arguments import same_arguments
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.cap_table import (
@@ -108,6 +109,7 @@ async def import_package(
             raise
 
 
+@same_arguments(import_package)
 def import_package_sync(path: str | Path, directory: str | Path, **options: Any) -> Report:
     """``import_package`` for programs without Trio."""
     return trio.run(partial(import_package, path, directory, **options))

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final, Unpack
 
 import trio
 
 from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import AssetPlan, sample_holdings
@@ -18,6 +20,7 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.services.relay.linked import LinkedLedgers
+from p2pledger.services.relay.options import ClusterOptions
 
 SECURITIES: Final = "securities"
 CASH: Final = "cash"
@@ -37,7 +40,11 @@ class LinkedClusters:
 
 @asynccontextmanager
 async def linked_clusters(
-    *, seed: int | None = None, directory: str | Path | None = None, relay: bool = True, **options: Any
+    *,
+    seed: int | None = None,
+    directory: str | Path | None = None,
+    relay: bool = True,
+    **options: Unpack[ClusterOptions],
 ) -> AsyncIterator[LinkedClusters]:
     """Start the networks ``securities`` and ``cash``, or resume those in ``directory``, and let each vote a link.
 
@@ -66,7 +73,8 @@ async def linked_clusters(
 async def _ledger_of(cluster: Cluster) -> Ledger:
     """The session reads everything, also after the network is closed."""
     client, keypairs = await cluster.client(oversees=True), cluster.consortium.member_keys.values()
-    return Ledger(client, keypairs, lambda: cluster.ahead_ms, key_files=lambda: load_keys(cluster.directory))
+    key_files = partial(load_keys, cluster.directory)
+    return Ledger(client, keypairs, lambda: cluster.ahead_ms, key_files=key_files, open_wallet=open_wallet)
 
 
 async def _issue_dollars(cluster: Cluster, ledger: Ledger) -> None:

@@ -9,17 +9,18 @@
         (await linked.earmark(terms, "cash")).check()  # the buyer
         print((await linked.wait(terms)).status)
 
-Each call needs only the keys of those who sign it.
+Each call needs only the keys of those who sign it, and survives the loss of a node as those of a ``Ledger`` do.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from decimal import Decimal
+from functools import partial, wraps
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import trio
 
@@ -35,6 +36,7 @@ from p2pledger.client.api.references import with_accounts
 from p2pledger.client.api.retired import retirement_of
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.background import background_tasks
+from p2pledger.engine.rpc.failover import answered
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.features.cross_ledger.packing import vote_key
 from p2pledger.primitives.chain.transactions import Issue, Operation
@@ -58,6 +60,21 @@ from p2pledger.services.relay.terms import WrittenLeg, terms_text
 from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any, open_trades, trade_on, votes_on
 
 _MAX_SKEW_MS: Final = 60_000
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+def _read_only(
+    method: Callable[Concatenate[LinkedLedgers, _P], Coroutine[Any, Any, _T]],
+) -> Callable[Concatenate[LinkedLedgers, _P], Coroutine[Any, Any, _T]]:
+    """Mark a method that sends nothing, so that it is repeated after a lost session."""
+
+    @wraps(method)
+    async def call(self: LinkedLedgers, /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+        clients = [ledger.client for ledger in self.ledgers.values()]
+        return await answered(clients, partial(method, self, *arguments, **named))
+
+    return call
 
 
 class LinkedLedgers:
@@ -77,6 +94,7 @@ class LinkedLedgers:
 
     # --- links --------------------------------------------------------------------------------------------------------
 
+    @_read_only
     async def describe(self, on: str) -> Description:
         """Return the public description of a ledger."""
         return await Description.fetch(self[on].client)
@@ -109,22 +127,24 @@ class LinkedLedgers:
             raise InvalidInput("the ledger would refuse this link", why=str(fault), code="bad_field") from None
         proposal = Propose(await _account(ledger, by), os.urandom(16), f"Link to {name}", options)
         (await _send(ledger, [proposal])).check()
-        return (await ledger.client.proposal(identifier=proposal.id)).statement.proposal
+        return await _proposal_after_sending(ledger, proposal.id)
 
     async def vote_link(self, on: str, proposal: int, other: Description, *, by: str) -> ProposalLine:
         """Vote for a proposal if it only links the described network. Raises InvalidInput ``other_link``."""
         ledger = self[on]
-        found = (await ledger.client.proposal(proposal)).statement
+        found = (await answered([ledger.client], partial(ledger.client.proposal, proposal))).statement
         other.check([decode_change(data) for option in found.options for data in option.changes])
         (await _send(ledger, [CastVote(await _account(ledger, by), found.proposal.id, (1,))])).check()
-        return (await ledger.client.proposal(proposal)).statement.proposal
+        return await _proposal_after_sending(ledger, found.proposal.id)
 
+    @_read_only
     async def links(self, on: str) -> tuple[LedgerLinkLine, ...]:
         """Return a ledger's links to others."""
         return (await links_of(self[on].client)).statement.lines
 
     # --- trades -------------------------------------------------------------------------------------------------------
 
+    @_read_only
     async def terms(self, *legs: str, deadline: str = "1h", calendars: Mapping[str, str] | None = None) -> CrossTerms:
         """Return new terms from legs such as ``cash: broker-2 -> broker-1 5012.50 CNY@ICBC``. Nothing is sent.
 
@@ -168,6 +188,7 @@ class LinkedLedgers:
         except PeerFault as fault:
             raise InvalidInput("the ledgers would refuse these terms", why=str(fault), code="bad_leg") from None
 
+    @_read_only
     async def text(self, terms: CrossTerms) -> str:
         """Return the terms in words. Read them, and their warnings, before you earmark."""
         names = {key: await self[label].names(fresh=True) for key, label in self._labels.items()}
@@ -182,6 +203,7 @@ class LinkedLedgers:
         """
         return await _send(self[on], await self._earmarking(terms, on, issue), timeout_s=timeout_s)
 
+    @_read_only
     async def draft_earmark(self, terms: CrossTerms, on: str, *, issue: bool = False) -> Draft:
         """Like ``earmark``, but return a draft, for deliverers whose keys are on different machines."""
         return await drafted(self[on].client, await self._earmarking(terms, on, issue), await self[on].names())
@@ -193,14 +215,19 @@ class LinkedLedgers:
         if outcome.code == Reason.TOO_MANY_REFUSALS:  # Strangers can use up the quota of accounts without a party.
             for part in terms.parts:
                 client = self[self._labels.get(part.ledger, on)].client
-                if await votes_on(client, [terms.id]) == [TradeVote.EARMARKED]:
-                    answer = await client.proofs([(Table.LEDGER_LINKS, vote_key(terms.id))])
+                if await answered([client], partial(votes_on, client, [terms.id])) == [TradeVote.EARMARKED]:
+                    rows = [(Table.LEDGER_LINKS, vote_key(terms.id))]
+                    answer = await answered([client], partial(client.proofs, rows))
                     proved = with_witness(refusal, part.ledger, answer, answer.proofs[0])
                     return await _send(self[on], [proved], timeout_s=timeout_s)
         return outcome
 
+    @_read_only
     async def status(self, trade: CrossTerms | str) -> TradeStatus:
         """Return where a trade stands, given its terms or its identifier. For an open trade a prefix will do."""
+        return await self._status(trade)
+
+    async def _status(self, trade: CrossTerms | str) -> TradeStatus:
         identifier = trade.id if isinstance(trade, CrossTerms) else await self._identifier(trade)
         known_ms = trade.deadline_ms if isinstance(trade, CrossTerms) else None
         found = {key: await self._status_on(label, identifier, known_ms) for key, label in self._labels.items()}
@@ -228,7 +255,7 @@ class LinkedLedgers:
             while True:
                 heights = {ledger.client: ledger.client.seen_height for ledger in self.ledgers.values()}
                 try:
-                    status = await self.status(trade)
+                    status = await self._status(trade)
                 except ConnectionLost:
                     for client in heights:
                         await client.reconnect()
@@ -252,6 +279,7 @@ class LinkedLedgers:
             await nursery.start(relayer.run)
             return await self.wait(trade, timeout_s=timeout_s)
 
+    @_read_only
     async def trades(self, on: str, who: str = "") -> tuple[CrossTrade, ...]:
         """Return the trades with an open earmark on a ledger: all, or those of one party."""
         account = await _account(self[on], who) if who else b""
@@ -279,6 +307,7 @@ class LinkedLedgers:
                 return name
         raise InvalidInput(f"nobody is named to pay the fees on {on}", hint="Name a party", code="no_key")
 
+    @_read_only
     async def _earmarking(self, terms: CrossTerms, on: str, issue: bool) -> list[Operation]:
         part = terms.part_on(hash_of(self[on].client))
         for each in terms.parts:
@@ -314,7 +343,8 @@ class LinkedLedgers:
             troubles = []
             if record is not None and not record.finished_ms:
                 others = {line.ledger for line in record.ledgers}
-                dead = [link for link in await self.links(on) if link.ledger in others and link.status != "live"]
+                links = (await links_of(client)).statement.lines
+                dead = [link for link in links if link.ledger in others and link.status != "live"]
                 troubles = [f"its link to {link.name} is {link.status}" for link in dead]
         trouble = "; ".join([*map(str, marks[-1:]), *troubles])
         return PartStatus(on, status, record is not None and record.is_forced, trouble), record
@@ -334,7 +364,8 @@ class LinkedLedgers:
     async def _all_labels(self) -> dict[bytes, str]:
         """A ledger that is not connected has the name of its link."""
         with allow_stale():
-            return {link.ledger: link.name for on in self.ledgers for link in await self.links(on)} | self._labels
+            answers = [await links_of(ledger.client) for ledger in self.ledgers.values()]
+        return {link.ledger: link.name for answer in answers for link in answer.statement.lines} | self._labels
 
     async def _now_ms(self) -> int:
         return max([await ledger.clock_ms() for ledger in self.ledgers.values()])
@@ -352,8 +383,14 @@ def _units(amount: str | int | Decimal, asset: str, names: Names) -> int:
 
 async def _account(ledger: Ledger, who: str) -> bytes:
     names = await ledger.names()
-    names = await with_accounts(ledger.client, names if who in names.accounts else await ledger.names(fresh=True), who)
+    names = names if who in names.accounts else await ledger.names(fresh=True)
+    names = await answered([ledger.client], partial(with_accounts, ledger.client, names, who))
     return bytes(field_value(Account("account"), who, names))
+
+
+async def _proposal_after_sending(ledger: Ledger, identifier: bytes) -> ProposalLine:
+    ask = partial(ledger.client.proposal, identifier=identifier)
+    return (await answered([ledger.client], ask, has_sent=True)).statement.proposal
 
 
 async def _send(ledger: Ledger, operations: Sequence[Operation], *, timeout_s: float = 60.0) -> Outcome:

@@ -90,7 +90,15 @@ class Relayer:
         self.done: Counter[str] = Counter()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Relay until cancelled. Raises InvalidInput at the start if a payer is unknown or its key is missing."""
+        """Relay until cancelled, or until one of the ledgers is closed.
+
+        Raises InvalidInput at the start if a payer is unknown or its key is missing.
+        """
+
+        async def end_with(client: Client) -> None:
+            await client.wait_closed()
+            nursery.cancel_scope.cancel()
+
         with allow_stale():  # A ledger may be halted.
             senders = [
                 _Sender(name, ledger, *await ledger.signing((), payer=self._payers[name]))
@@ -98,6 +106,8 @@ class Relayer:
             ]
         task_status.started()
         async with trio.open_nursery() as nursery:
+            for sender in senders:
+                nursery.start_soon(end_with, sender.client)
             for source, target in permutations(senders, 2):
                 nursery.start_soon(_Direction(source, target, self.done).run)
 

@@ -15,7 +15,7 @@ def test_every_operation_is_a_method_that_explains_its_fields() -> None:
     assert set(dir(market)) == set(NAMES)
     for name, kind in NAMES.items():
         method = getattr(market, name)
-        fields = [field.name for field in kind.form]
+        fields = [field.name for field in kind.form] + ["zone"] * (name == "set_calendar")
         assert [*signature(method).parameters] == [*fields, "once", "timeout_s"]
         told = getdoc(method) or ""
         assert all(f"{field}: " in told for field in fields)

@@ -1,39 +1,141 @@
 """The Trio, blocking and asyncio clients offer the same calls, and their outcomes name the records created."""
 
-from inspect import signature
+import asyncio
+from contextlib import suppress
+from inspect import isasyncgenfunction, isclass, iscoroutinefunction, signature, unwrap
+from itertools import cycle
 from pathlib import Path
 
 import pytest
 
-from p2pledger import Ledger, aio, sync
+import p2pledger
+from p2pledger import Transfer, aio, asset_id, sync
+from p2pledger.client.api.index import Earlier
 from p2pledger.client.api.outbox import Kept, Outbox
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.cluster.local import Cluster
+from p2pledger.engine.rpc.staleness import is_allowed
 from p2pledger.primitives.chain.transactions import Issue, Open
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_opened
 from p2pledger.primitives.policies import Policy
+from p2pledger.services.relay.relayer import Relayer
+from tests.client.styles import close, first, in_each_style, listed, result, using
 from tests.engine.server.small_node import BANK, BANK_KEY, CASH, genesis_of, signed
 
-
-def calls(kind: type) -> dict[str, object]:
-    """Public methods with their parameters, and properties."""
-    found = {name: getattr(kind, name) for name in dir(kind) if not name.startswith("_")}
-    return {name: list(signature(each).parameters.values()) if callable(each) else None for name, each in found.items()}
-
-
-def without(found: dict[str, object], *names: str) -> dict[str, object]:
-    return {name: each for name, each in found.items() if name not in names}
+INTERNAL = {"beside", "check_loop", "forget", "hang_up_soon", "start_task"}
+ONLY_IN_TRIO = {
+    "Client": INTERNAL,
+    "Earlier": {*INTERNAL, "connect"},
+    "Cluster": {"node"},  # ``ps`` and ``log_path`` describe a node's process.
+}
+BOND = "CND100000017@CSDC"
 
 
-def test_the_ledgers_have_the_same_methods_and_parameters() -> None:
-    assert calls(aio.Ledger) == calls(Ledger)
-    assert without(calls(sync.Ledger), "close", "opened", "ledger") == calls(Ledger)
+def is_asynchronous(thing):
+    if isclass(thing):
+        return any(is_asynchronous(getattr(thing, name)) for name in dir(thing) if name[0] != "_")
+    return callable(thing) and (iscoroutinefunction(unwrap(thing)) or isasyncgenfunction(unwrap(thing)))
 
 
-def test_the_clusters_have_the_same_methods_and_parameters() -> None:
-    assert calls(aio.Cluster) == without(calls(sync.Cluster), "start", "close")
-    # These hand out objects that only Trio can use. ``directory`` is an instance attribute of the Trio cluster.
-    assert without(calls(aio.Cluster), "directory") == without(calls(Cluster), "client", "connect", "node")
+def parameters(function):
+    return [(each.name, each.kind, each.default) for each in signature(function).parameters.values()]
+
+
+ROOT = {name: getattr(p2pledger, name) for name in p2pledger.__all__}
+TRIO = {name: thing for name, thing in ROOT.items() if is_asynchronous(thing)} | {
+    "Earlier": Earlier,
+    "Relayer": Relayer,
+}
+
+
+@pytest.mark.parametrize("library", [aio, sync], ids=["aio", "sync"])
+@pytest.mark.parametrize("name", TRIO)
+def test_every_public_call_for_trio_has_a_counterpart(library, name):
+    own_name = "LinkedClusters" if name == "linked_clusters" else name
+    assert own_name in library.__all__
+    thing, own = TRIO[name], getattr(library, own_name)
+    if not isclass(thing):
+        assert parameters(own) == parameters(thing)
+        return
+    for member in {member for member in dir(thing) if member[0] != "_"} - ONLY_IN_TRIO.get(name, set()):
+        found = getattr(own, "close" if (library, member) == (sync, "aclose") else member)
+        if callable(original := getattr(thing, member)):
+            assert parameters(found) == parameters(original), member
+            assert not (library is sync and iscoroutinefunction(found)), member
+
+
+def test_the_search_for_public_calls_finds_each_kind():
+    assert {"Client", "Cluster", "Ledger", "LightClient", "LinkedLedgers", "audit_pool", "connect"} <= TRIO.keys()
+    assert {"Draft", "allow_stale", "core"}.isdisjoint(TRIO)
+
+
+@pytest.mark.slow
+@in_each_style
+async def test_the_low_level_client_its_streams_and_the_light_client(library):
+    async with using(library.Cluster(1, seed=5, processes=False, index=True)) as cluster:
+        people, ledger = cluster.consortium, await result(cluster.ledger("broker-4"))
+        seller, buyer, key = people.account("broker-4"), people.account("broker-6"), people.keypair("broker-4")
+        host, port = await result(cluster.address(cluster.nodes[0]))
+        async with using(library.Client.connect(host, port, cluster.genesis, key, name="broker-4")) as client:
+            client.submitted_at_once = 8
+            assert getattr(client, "inner", client).submitted_at_once == 8
+            settlements, progress = await result(client.settlements()), await result(client.follow())
+            outcome = await result(client.transact([Transfer(seller, buyer, asset_id(BOND), 13)], seller, [key]))
+            assert await first(settlements) == (outcome,)
+            assert (await first(progress))[0].outcome.id == outcome.id
+            await close(settlements)
+            assert await listed(settlements) == []
+            assert (client.seen_height >= outcome.height, client.unfinished) == (True, {})
+
+        async with using(ledger.client.at(outcome.height - 1)) as past:
+            held = {line.asset: line.free for line in (await result(past.holdings(buyer))).lines}
+            assert (past.of.height, held[asset_id(BOND)]) == (outcome.height - 1, 1_000_000)
+        events = ledger.events("broker-6", after=outcome.height - 1)
+        assert ([event.change for event in await result(events.page())], events.stale) == ([13], None)
+        (await result(ledger.transfer("broker-1", "broker-2", BOND, 1))).check()  # Its block certifies that state.
+        light = library.LightClient(cluster.genesis)
+        assert (await result(light.holding(ledger.client, buyer, asset_id(BOND)))).free == 1_000_013
+        assert light.newest.height > outcome.height
+
+
+@pytest.mark.slow
+def test_a_reader_in_asyncio_that_keeps_giving_up_loses_no_event():
+    async def main():
+        async with aio.Cluster(1, seed=5, processes=False, index=True) as cluster:
+            ledger, amounts = await cluster.ledger("broker-4"), []
+            events = ledger.events("broker-6", after=await ledger.client.final_height())
+
+            async def pay():
+                for amount in range(1, 21):
+                    (await ledger.transfer("broker-4", "broker-6", BOND, amount)).check()
+
+            paying, waits_s = asyncio.create_task(pay()), cycle([0.0005, 0.002, 0.008, 0.032, 2])
+            async with asyncio.timeout(60):
+                while 20 not in amounts:
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(next(waits_s)):
+                            amounts.append((await anext(events)).amount)
+            await paying
+            assert amounts == [*range(1, 21)]
+            assert await ledger.run_trio(ledger.inner.holdings, "broker-6") == await ledger.holdings("broker-6")
+
+    asyncio.run(main())
+
+
+def test_a_connection_for_asyncio_opens_within_the_callers_allow_stale():
+    seen = []
+
+    def keys():
+        seen.append(is_allowed())
+        yield from ()
+
+    async def main():
+        with p2pledger.allow_stale(), pytest.raises(InvalidInput, match="where to connect"):
+            async with aio.connect(keys=keys()):
+                pass
+
+    asyncio.run(main())
+    assert seen == [True]
 
 
 @pytest.mark.parametrize("code", [0, 8])

@@ -68,8 +68,9 @@ class Report:
 async def run_faults(trades: int, *, seed: int, processes: bool = True, tell: Callable[[str], None]) -> Report:
     """``processes`` is that of ``Cluster``. Relayers and parties always have processes of their own."""
     tell(f"starting two networks of {_VALIDATORS} validators, two relayers and two parties")
-    options = {"validators": _VALIDATORS, "processes": processes, "overrides": {"epoch_blocks": _EPOCH_BLOCKS}}
-    async with linked_clusters(seed=seed, directory=None, relay=False, **options) as pair, AsyncExitStack() as stack:
+    overrides = {"epoch_blocks": _EPOCH_BLOCKS}
+    opening = linked_clusters(seed=seed, relay=False, validators=_VALIDATORS, processes=processes, overrides=overrides)
+    async with opening as pair, AsyncExitStack() as stack:
         workers = [Worker(pair.directory, role) for role in (RELAY, SECURITIES, CASH, RELAY)]
         for worker in workers:
             await worker.start()

@@ -1,0 +1,76 @@
+"""Derives the signatures of ``ledger.market`` from the schemas of the operations.
+
+A field's type admits what ``Ledger`` takes for it (``plain_value`` and ``field_value``). The parts of a record are not
+checked: a type checker infers ``dict[str, object]`` for a variable that mixes names and numbers, which a ledger takes.
+
+The result is no ``.pyi`` file, because pyright overlooks those in a package that has partial stubs beside it.
+"""
+
+from inspect import getdoc
+from textwrap import wrap
+
+from p2pledger.client.api.market import IMPLIED
+from p2pledger.primitives.notation.operations import NAMES, may_be_left_out
+from p2pledger.primitives.schema import forms as f
+
+START = """\
+# mypy: disable-error-code="empty-body"
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import Any, Generic, TypeAlias, TypeVar, overload
+
+_T = TypeVar("_T")
+_Number: TypeAlias = str | int | Decimal
+_Record: TypeAlias = str | Mapping[str, object] | Sequence[object]
+
+class Operations(Generic[_T]):"""
+
+
+def type_of(field):
+    match field:
+        case f.ListOf():
+            return f"str | Sequence[{type_of(field.item)}]"
+        case f.Record() | f.Row():
+            return "_Record"
+        case f.Reference() | f.Instrument():  # A proposal has a number, and a reference or a symbol may be one.
+            return "str | bytes | int"
+        case f.Account() | f.AssetName() | f.RegisterCode():
+            return "str | bytes"
+        case f.Salt() | f.Digest() | f.PublicKey() | f.Signature() | f.Blob():
+            return "str | bytes"
+        case f.Number() | f.Amount() | f.TimeMs() | f.Day() | f.Text():
+            return "_Number"
+        case f.Choice():
+            return "str | int"
+        case f.Switch():
+            return "bool | str"
+        case f.SigningPolicy():
+            return "str"
+    raise NotImplementedError(field)
+
+
+def method_lines(name, kind, types, optional):
+    fields = [f"{field}: {hint}{' | None = None' * (field in optional)}," for field, hint in types.items()]
+    summary = " ".join((getdoc(kind) or "").split("\n\n")[0].split()).replace("\\", "\\\\").replace('"', "'")
+    return [
+        f"    def {name}(",
+        *[f"        {line}" for line in ("self, /, *,", *fields, 'once: str = "", timeout_s: float = 60.0,')],
+        "    ) -> _T:",
+        *wrap(f'"""{summary}"""', 120, initial_indent=" " * 8, subsequent_indent=" " * 8, break_on_hyphens=False),
+    ]
+
+
+def operations_stub():
+    """An operation with fields that only another field implies has two overloads."""
+    lines = [START]
+    for name, kind in sorted(NAMES.items()):
+        types = {field.name: type_of(field) for field in kind.form}
+        optional = {field.name for field in kind.form if may_be_left_out(kind, field)}
+        given, implied = IMPLIED.get(name, ("", ""))
+        assert {*implied.split()} <= types.keys() - optional, f"{name} has no such required field"
+        if given:
+            lines += ["    @overload", *method_lines(name, kind, types, optional), "    @overload"]
+            types.setdefault(given, "str")
+        lines += method_lines(name, kind, types, {*optional, *implied.split()} - {given})
+        lines += [f"    def {name}(self, /, **fields: Any) -> _T: ..."] * bool(given)
+    return "\n".join(lines) + "\n"
