@@ -40,14 +40,14 @@ def check(folder: Path, count: int) -> bool:
     equal = [measure(folder / f"equal-{number}", _PLAN, 100, 500) for number in range(count)]
     alarms = [bool(worse(*pair)) for pair in permutations(equal, 2)]
     print(f"{sum(alarms)} of {len(alarms)} comparisons of equal systems say worse")
-    plan = replace(_PLAN, seconds=3.0, warmup_s=1.0, parameters=_SMALL_BLOCKS)
+    plan = replace(_PLAN, seconds=2.5, warmup_s=1.0, parameters=_SMALL_BLOCKS)
     near, far = (
-        measure(folder / f"{ms}-ms", replace(plan, network=f"[network]\nlatency_ms = {ms}\n"), 30, 300)
+        measure(folder / f"{ms}-ms", replace(plan, network=f"[network]\nlatency_ms = {ms}\n"), 30, 800)
         for ms in (60, 120)
     )
     found = worse(near, far)
     wanted = {"doubled latency": ("arrivals fixed:30", "p50_ms")}
-    wanted["halved throughput"] = "arrivals fixed:300", "committed_per_s"
+    wanted["halved throughput"] = "arrivals fixed:800", "committed_per_s"
     for name, line in wanted.items():
         print(f"a {name} is {'found' if line in found else 'MISSED'}")
     return sum(alarms) <= 0.05 * len(alarms) and found >= set(wanted.values())
@@ -55,7 +55,7 @@ def check(folder: Path, count: int) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--results", type=int, default=6, help="of the same system, six runs each; by default 6")
+    parser.add_argument("--results", type=int, default=5, help="of the same system, six runs each; by default 5")
     parser.add_argument("--out", type=Path, help="a folder that keeps the results")
     given = parser.parse_args()
     if given.results < 2:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from textwrap import shorten
@@ -57,11 +56,16 @@ def _setting(value: object) -> str:
 def _cells(line: Difference) -> tuple[str, ...]:
     from p2pledger.lab.bench.headings import figure_text, heading
 
-    before, after, change = line.before, line.after, ""
-    with suppress(ValueError):  # A flag, a missing figure, or one over the limit.
-        one, other = float(before), float(after)
-        before, after = (figure_text({line.figure: value}, line.figure) for value in (one, other))
-        if one and not line.figure.endswith("_share"):
-            change = f"{round(100 * (other / one - 1)):+,} %"
+    one, other, change = _number(line.before), _number(line.after), ""
+    before, after = (figure_text({line.figure: value}, line.figure) for value in (one, other))
+    if isinstance(one, float) and isinstance(other, float) and one and not line.figure.endswith("_share"):
+        change = f"{round(100 * (other / one - 1)):+,} %"
     verdict = f"{line.verdict} ({line.why})" if line.why else line.verdict
     return line.row, heading(line.figure), before, after, change, verdict
+
+
+def _number(text: str) -> float | str:
+    try:
+        return float(text)
+    except ValueError:  # A flag, a missing figure, or one over the limit.
+        return text

@@ -57,8 +57,8 @@ _LOAD: Final = dict.fromkeys(("workload", "seconds", "warmup_s", "limit_s")) | {
 """The fields in which the plans must be equal, with their values in results that were stored without them."""
 _LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
 _FAILED: Final = "failed_share"
-_FLAGS: Final = {"saturated": True, "sustained": False}
-"""Flags, and their bad values."""
+_FLAGS: Final = ("saturated", "sustained")
+"""They have a line only where the two rows disagree."""
 _WEIGHTS: Final = {"p99_ms": 0.5, _FAILED: 0.5} | dict.fromkeys(_FLAGS, 0.2)
 """One stall moves these figures. At full weight, their noise would hide changes of the others."""
 _ALL_ROWS: Final = "all rows"
@@ -129,7 +129,7 @@ def compare(before: Results, after: Results) -> list[Difference]:
         if load not in shared:
             counts = (str(len(side[load][1])) if load in side else "-" for side in (ones, others))
             lines.append(replace(_line(_title(kind, row, row), "runs", *counts), why="only one result has this row"))
-    return [line for line in lines if line.figure not in _FLAGS or line.before != line.after or line.verdict == "worse"]
+    return [line for line in lines if line.figure not in _FLAGS or line.before != line.after]
 
 
 def changes(before: Results, after: Results) -> list[Change]:
@@ -183,6 +183,8 @@ def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, l
             for name, share in _LATENCIES.items():
                 found_us = histogram.percentile_us(share) if len(histogram) else None
                 figures[name] = (histogram.limit_us if found_us is None else found_us) / 1000
+            # The lag itself is tested: the flag allows a faster system less of it, and would call that system worse.
+            figures["saturated"] = max(1.0, run["lag_p99_ms"])
             figures[kind.throughput] = run[kind.throughput]
             failed = run["submitted"] - run[kind.succeeded] - sum(run.get("expected", {}).values())
             figures[_FAILED] = failed / max(1, run["submitted"])
@@ -255,11 +257,11 @@ def _verdicts(figures: Sequence[_Figure]) -> Iterator[Difference]:
 
 def _cost(figure: str, value: float) -> float:
     """Return a positive number that is greater where the figure is worse."""
-    if figure in _FLAGS:
-        return 2.0 if value == _FLAGS[figure] else 1.0
+    if figure == "sustained":
+        return 1.0 if value else 2.0
     if figure == _FAILED:
         return value + 0.03  # Otherwise the first lost transaction would be an infinite increase.
-    return _positive(value) if figure in _LATENCIES else 1 / _positive(value)
+    return 1 / _positive(value) if figure.endswith("_per_s") else _positive(value)
 
 
 def _positive(value: float) -> float:

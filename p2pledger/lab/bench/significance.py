@@ -61,12 +61,15 @@ def increased(figures: Sequence[Runs], weights: Sequence[float] = ()) -> list[bo
 
 
 def runs_needed(runs: Runs) -> int:
-    """Return 0 if these runs rule out that a figure has doubled or halved, else about how many on each side would."""
+    """Return 0 if a figure differs by under a quarter and cannot have doubled or halved, else the runs that would tell.
+
+    The number is an estimate for each side.
+    """
     before, after = ([log(value) for value in side] for side in runs)
     if not has_enough_runs(len(before), len(after)):
         return MIN_RUNS
     difference, deviation = _difference(before, after)
-    if abs(difference) + 3 * deviation * sqrt(1 / len(before) + 1 / len(after)) < log(2):
+    if abs(difference) < min(log(1.25), log(2) - 3 * deviation * sqrt(1 / len(before) + 1 / len(after))):
         return 0
     # The usual formula for two samples. Four standard errors give a power of 90 % among some twenty figures.
     return max(min(len(before), len(after)) + 2, ceil(2 * (4 * deviation / log(2 / (1 + TOLERANCE))) ** 2))

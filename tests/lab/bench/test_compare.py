@@ -111,6 +111,11 @@ def test_a_late_generator_is_worse_only_beyond_the_noise(measure, tmp_path):
     assert "worse" not in {line.verdict for line in lines}
 
 
+def test_a_faster_system_is_not_worse_because_the_same_lag_now_counts_as_late(measure):
+    found = verdicts(measure(200, lag_p99_ms=3.0), measure(20, lag_p99_ms=3.0))
+    assert (found["saturated"], "worse" in found.values()) == ("not comparable", False)
+
+
 def test_rows_are_paired_by_their_arrivals(tmp_path):
     """A burst offers as much in a second as the same number evenly, and is another load."""
     runs = [run(how, [ms + i / 10] * 9) for i in range(3) for how, ms in (("fixed:1", 10.0), ("burst:1,9", 90.0))]

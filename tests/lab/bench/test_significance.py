@@ -87,6 +87,7 @@ def test_too_few_runs_show_nothing():
 
 def test_noise_that_could_hide_a_doubling_asks_for_more_runs():
     assert runs_needed(([95, 100, 105], [104, 99, 97])) == 0
+    assert runs_needed(([95, 100, 105], [144, 139, 137])) == 5
     assert runs_needed(([100 / 1.35, 100, 135], [135, 100, 100 / 1.35])) == 7
 
 
