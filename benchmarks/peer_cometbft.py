@@ -249,7 +249,7 @@ def measure_stores(plans: Sequence[Plan], programs: Path) -> list[dict[str, Any]
     for number, plan in enumerate(plans, start=1):
         say(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
         ours = trio.run(store_run, plan)
-        theirs = histogram_of(cometbft_run(SETTINGS[TUNED], plan, WRITE_BYTES, programs)["latencies"])
+        theirs = histogram_of(cometbft_run(SETTINGS[TUNED], plan, WRITE_BYTES, programs))
         for system, latencies in (OURS, ours), (TUNED, theirs):
             merged.setdefault((plan.arrivals, system), Histogram(latencies.limit_us)).merge(latencies)
     rows = []
