@@ -88,15 +88,8 @@ def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, Bridge]:
             return call()
 
         return ledger, directly
-    import asyncio
-
-    from p2pledger import aio, sync
+    from p2pledger import aio
 
     if not isinstance(ledger, aio.Ledger):
         raise InvalidInput("a replica needs a ledger of p2pledger.connect or aio.connect", code="usage")
-    blocking = ledger.blocking
-
-    def through_portal(call: Callable[[], Awaitable[_T]]) -> Awaitable[_T]:
-        return asyncio.wrap_future(sync.started(blocking.portal, call))
-
-    return blocking.inner, through_portal
+    return ledger.inner, ledger.run_trio

@@ -20,6 +20,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice
+from math import inf
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final
@@ -104,6 +105,8 @@ class Intent:
     request: bytes = b""
     """As in ``Kept``."""
     outcome: Outcome | None = None
+    fee_age_s: float = 0.0
+    """It may use a fee that was read so long ago, which saves a round trip."""
 
 
 class Deliveries(Submissions):
@@ -121,6 +124,8 @@ class Deliveries(Submissions):
         """Transactions count until the node has accepted or refused them."""
         self._deferrals = SendWindow(MIN_WINDOW)
         """Transactions that met a full block count until their next outcome. They hold up no others."""
+        self._last_fee = 0, -inf
+        """The fee that was last read for signing, and when."""
         self.submitted_at_once = 64
         """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
 
@@ -278,10 +283,13 @@ class Deliveries(Submissions):
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
                 raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
+            if fee is None and trio.current_time() - self._last_fee[1] < intent.fee_age_s:
+                fee = self._last_fee[0]
             while fee is None:
                 try:
                     with preparing():
                         fee = await self.least_fee()  # The answer also updates the height.
+                    self._last_fee = fee, trio.current_time()
                 except ConnectionLost:
                     await self.reconnect()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights

@@ -7,9 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from pathlib import Path
+from typing import Final
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
+from p2pledger.client.api.deliveries import Intent
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import Feed
@@ -19,6 +22,9 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.reasons import Reason
+
+_FEE_AGE_S: Final = 0.25
+"""If a vote raises the fee within this time, the entry is refused with ``fee_too_low``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +97,10 @@ class Link:
         operations = (AppendEntry(self.author, self.owner, self._channel, data, header), *transfers)
         is_repeatable = transfers and header[:1] == COMMAND_ONCE
         once = f"entry {(self.identity + self.author + header).hex()}" if is_repeatable else ""
-        outcome = await self._client.transact(operations, self.author, self._keypairs, once=once, timeout_s=timeout_s)
-        if outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
+        digest = digest_of(operations) if once else b""
+        intent = Intent(operations, self.author, self._keypairs, once, digest, fee_age_s=_FEE_AGE_S)
+        await self._client.carry_out([intent], timeout_s)
+        assert intent.outcome is not None
+        if intent.outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
             await self._find_keys()
-        return outcome
+        return intent.outcome

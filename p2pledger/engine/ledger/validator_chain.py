@@ -29,13 +29,17 @@ class ValidatorChain:
         self.genesis = genesis
         self.changes = [genesis.validator_set, *changes]
         self.epoch = epoch
+        self._last = genesis.validator_set
+        """The set that was last asked for. Each certificate needs it several times."""
 
     def __len__(self) -> int:
         return self.epoch + 1
 
     def __getitem__(self, epoch: int) -> Validators:
         since = self.changes[bisect_right(self.changes, epoch, key=attrgetter("epoch")) - 1]
-        return Validators(epoch, since.members)
+        if self._last.epoch != epoch or self._last.members is not since.members:
+            self._last = Validators(epoch, since.members)
+        return self._last
 
     def __iter__(self) -> Iterator[Validators]:
         return iter(self.changes)
