@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.client.light.client import LightClient
+    from p2pledger.cluster.embedded import Node, run_node
     from p2pledger.cluster.local import Cluster
     from p2pledger.engine.rpc.staleness import StaleAnswer, allow_stale
     from p2pledger.engine.signers.external import ExternalSigner
@@ -71,6 +72,7 @@ __all__ = [
     "LinkedLedgers",
     "Lock",
     "Moved",
+    "Node",
     "Open",
     "Outcome",
     "PartlyDone",
@@ -97,6 +99,7 @@ __all__ = [
     "core",
     "delivery_versus_payment",
     "linked_clusters",
+    "run_node",
     "write_opening",
 ]
 
@@ -123,6 +126,8 @@ _HOMES = {
     "LinkedLedgers": "p2pledger.services.relay.linked",
     "Lock": _TRANSACTIONS,
     "Moved": "p2pledger.client.api.events",
+    "Node": "p2pledger.cluster.embedded",
+    "run_node": "p2pledger.cluster.embedded",
     "Open": _TRANSACTIONS,
     "Outcome": "p2pledger.client.api.client",
     "Reason": "p2pledger.primitives.reasons",

@@ -39,7 +39,7 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     import p2pledger.client.api.executions
     from p2pledger.client.api import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
-    from p2pledger.cluster import local  # noqa: F401
+    from p2pledger.cluster import embedded, local  # noqa: F401
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
 
@@ -51,11 +51,13 @@ __all__ = [
     "LightClient",
     "LinkedClusters",
     "LinkedLedgers",
+    "Node",
     "Relayer",
     "Stream",
     "audit_pool",
     "connect",
     "connect_linked",
+    "run_node",
     "write_opening",
 ]
 
@@ -366,3 +368,25 @@ class LinkedClusters(_Awaited["clusters.LinkedClusters"]):
         for name, cluster in self.clusters.items():
             cluster.blocking = pair.clusters[name]
         return self
+
+
+if TYPE_CHECKING:
+    Node = embedded.Node[Ledger]
+else:
+
+    def __getattr__(name: str) -> object:
+        if name != "Node":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from p2pledger.cluster import embedded
+
+        return embedded.Node
+
+
+def run_node(
+    directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0
+) -> AbstractAsyncContextManager[Node]:
+    """``p2pledger.run_node`` for ``async with`` in asyncio, with the same arguments."""
+    from p2pledger.cluster import embedded, hosted_node
+
+    host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s)
+    return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)

@@ -48,7 +48,7 @@ if TYPE_CHECKING:  # These are imported on first use, so that a client loads no 
     import p2pledger.client.api.executions
     from p2pledger.client.api import index  # noqa: F401 (in a base class)
     from p2pledger.client.confidential.audit import PoolAudit
-    from p2pledger.cluster import local  # noqa: F401
+    from p2pledger.cluster import embedded, local  # noqa: F401
     from p2pledger.services.relay import clusters, linked, relayer  # noqa: F401
     from p2pledger.services.relay.options import ClusterOptions
 
@@ -61,12 +61,14 @@ __all__ = [
     "LightClient",
     "LinkedClusters",
     "LinkedLedgers",
+    "Node",
     "Relayer",
     "Stream",
     "audit_pool",
     "connect",
     "connect_linked",
     "like",
+    "run_node",
     "started",
     "write_opening",
 ]
@@ -486,3 +488,22 @@ class LinkedClusters(Blocking["clusters.LinkedClusters"]):
         self._open(clusters.linked_clusters(seed=seed, directory=directory, relay=relay, **options))
         self.directory, self.ledgers = self.inner.directory, LinkedLedgers._part(self.portal, self.inner.ledgers)
         self.clusters = {name: Cluster._part(self.portal, each) for name, each in self.inner.clusters.items()}
+
+
+if TYPE_CHECKING:
+    Node = embedded.BlockingNode[Ledger]
+else:
+
+    def __getattr__(name: str) -> object:
+        if name != "Node":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from p2pledger.cluster import embedded
+
+        return embedded.BlockingNode
+
+
+def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0) -> Node:
+    """``p2pledger.run_node`` for ``with``, with the same arguments; or without, until ``close``."""
+    from p2pledger.cluster import embedded, hosted_node
+
+    return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)

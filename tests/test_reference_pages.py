@@ -104,11 +104,11 @@ with sync.Cluster(seed=7) as cluster:
 
 Choose the entry point for your program:
 
-| program | start a local market | connect to a running one |
-|---|---|---|
-| script, notebook or threads | `p2pledger.sync.Cluster` | `p2pledger.sync.connect` |
-| asyncio | `p2pledger.aio.Cluster` | `p2pledger.aio.connect` |
-| Trio | `p2pledger.Cluster` | `p2pledger.connect` |
+| program | start a local market | connect to a running one | run one node |
+|---|---|---|---|
+| script, notebook or threads | `p2pledger.sync.Cluster` | `p2pledger.sync.connect` | `p2pledger.sync.run_node` |
+| asyncio | `p2pledger.aio.Cluster` | `p2pledger.aio.connect` | `p2pledger.aio.run_node` |
+| Trio | `p2pledger.Cluster` | `p2pledger.connect` | `p2pledger.run_node` |
 
 The nodes of a local market are processes on free ports; `processes=False` runs them inside your program. They stop
 when the `with` block ends or your program is killed.

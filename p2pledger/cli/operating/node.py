@@ -162,17 +162,14 @@ def run(
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
     from p2pledger.client.access.institution import Institution
-    from p2pledger.engine.directory.config import load_config, load_genesis
+    from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
     from p2pledger.engine.storage.tables import CHAIN_FILE
     from p2pledger.oversight.verification.stores import audit_store
-    from p2pledger.primitives.errors import BadConfiguration, NodeStopped
+    from p2pledger.primitives.errors import NodeStopped
 
     institution = Institution.load(directory)
-    genesis, folder, card = institution.network().genesis, institution.folder, institution.card
-    if load_genesis(folder).hash != genesis.hash:
-        hint = "Write it again with: p2pledger node join NETWORK_FILE"
-        raise BadConfiguration("the node's genesis is not that of the network file", where=str(folder), hint=hint)
+    genesis, folder, card = institution.node_genesis(), institution.folder, institution.card
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)
         if audit.findings:

@@ -35,12 +35,14 @@ from p2pledger.engine.directory.config import (
     write_config,
     write_keypair,
 )
+from p2pledger.engine.directory.config import load_genesis as load_node_genesis
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.engine.rpc.connection import Place
 from p2pledger.engine.signers.passphrases import for_new_key
 from p2pledger.engine.storage.files import sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -151,6 +153,15 @@ class Institution:
         """BadConfiguration ``not_joined`` before ``join``."""
         load_genesis(self.directory)
         return NetworkFile.load(self.directory / NETWORK_JSON)
+
+    def node_genesis(self) -> Genesis:
+        """Return the genesis that its node runs. BadConfiguration unless it is that of the network file."""
+        genesis = self.network().genesis
+        if load_node_genesis(self.folder).hash != genesis.hash:
+            hint = "Write it again with: p2pledger node join NETWORK_FILE"
+            what = "the node's genesis is not that of the network file"
+            raise BadConfiguration(what, where=str(self.folder), hint=hint)
+        return genesis
 
     def contacts(self) -> list[Contact]:
         """The validators that it knows of, with addresses and regions; its own node too, if that is one."""

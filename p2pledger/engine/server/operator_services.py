@@ -75,6 +75,7 @@ class Attendant:
 
     async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
         """Start the heartbeat, the check for damage, the log of memory and disk, and what the settings ask for."""
+        server.health = self._monitor.health
         nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.now_ms)
         nursery.start_soon(self._monitor.watch)
         nursery.start_soon(self._scrubber.run, self._journal)

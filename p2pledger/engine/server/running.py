@@ -14,6 +14,7 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.topology import Trouble
 from p2pledger.engine.network.transport import Address, Counters, Sessions
 from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.server.shaper import Shaper
@@ -93,6 +94,9 @@ class RunningServer:
     ``votes``: it may take part in consensus from the genesis on, and knows what it voted. A node that lost its vote log
     only observes. ``may_vote``: it votes whenever it has a seat, also one that it gets later.
     """
+
+    health: Callable[[], Health]
+    """Return the node's health. The attendant of a ``Peer`` sets it."""
 
     def __init__(
         self,

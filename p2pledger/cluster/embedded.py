@@ -1,0 +1,190 @@
+"""``run_node`` for Trio, asyncio and threads: each waits for a ``HostedNode`` in its own way, and always stops it."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent import futures
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack, asynccontextmanager, suppress
+from contextvars import copy_context
+from pathlib import Path
+from typing import Any, Generic, Self, TypeAlias, TypeVar
+
+import trio
+
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.cluster.hosted_node import HostedNode, in_this_run
+from p2pledger.engine.rpc.health import Health
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import InvalidInput
+
+_LedgerT = TypeVar("_LedgerT")
+_BlockingT = TypeVar("_BlockingT")
+_OpenLedger: TypeAlias = Callable[[AbstractAsyncContextManager[Ledger]], AbstractContextManager[_LedgerT]]
+
+
+class _Handle(Generic[_LedgerT]):
+    def __init__(self, node: HostedNode, ledger: _LedgerT) -> None:
+        self._node = node
+        self._ledger = ledger
+
+    @property
+    def ledger(self) -> _LedgerT:
+        """The ledger, through this node and with the directory's keys, as ``connect`` gives it."""
+        return self._ledger
+
+    @property
+    def name(self) -> str:
+        """The node's name."""
+        return self._node.config.name
+
+    @property
+    def address(self) -> tuple[str, int]:
+        """The host and port at which programs on this machine reach the node."""
+        return self._node.host, self._node.port
+
+    @property
+    def genesis(self) -> Genesis:
+        """The genesis of the node's network."""
+        return self._node.genesis
+
+
+class Node(_Handle[_LedgerT]):
+    """A node that runs in this program, from ``run_node`` of Trio or asyncio. Its type parameter is its ledger's."""
+
+    def __init__(
+        self, node: HostedNode, ledger: _LedgerT, wait: Callable[[futures.Future[Any]], Awaitable[None]]
+    ) -> None:
+        super().__init__(node, ledger)
+        self._wait = wait
+
+    async def status(self) -> Health:
+        """Return the node's ``state``, ``height`` and ``state_root``, as ``p2pledger node status`` shows them."""
+        await self._wait(answer := self._node.health())
+        return answer.result()
+
+
+class BlockingNode(_Handle[_LedgerT]):
+    """A node that runs in this program, from ``sync.run_node``, until the end of its ``with`` block or ``close``."""
+
+    def __init__(self, node: HostedNode, open_ledger: _OpenLedger[_LedgerT]) -> None:
+        with ExitStack() as opened:
+            opened.callback(node.join)
+            opened.callback(node.stop)
+            node.started.result()
+            node.require_running()
+            super().__init__(node, opened.enter_context(open_ledger(node.ledger())))
+            self._opened = opened.pop_all()
+        atexit.register(self.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Stop the node, and raise its error if it has failed. Closing twice is harmless."""
+        atexit.unregister(self.close)
+        self._opened.close()
+
+    def status(self) -> Health:
+        """Like ``Node.status``. Raises the node's error if it has failed."""
+        return self._node.health().result()
+
+    def wait(self, timeout_s: float | None = None) -> None:
+        """Block until the node is closed or the time has passed. Raises the node's error as soon as it fails."""
+        if futures.wait([self._node.ended], timeout_s).done:
+            self._node.ended.result()
+
+
+@asynccontextmanager
+async def run_node(
+    directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0
+) -> AsyncIterator[Node[Ledger]]:
+    """Run the node of an institution's ``directory`` inside this program, as ``p2pledger node run`` does.
+
+    The block begins once the node hears a quorum and has caught up. The node stops when the block ends or is cancelled.
+    If the node fails, the block is cancelled and raises the node's error, such as NodeStopped. ``member`` and
+    ``outbox`` are those of ``connect``. The directory of a stopped local cluster with one validator is accepted too.
+
+    Raises BadConfiguration, InvalidInput ``directory_in_use`` or ``cannot_listen``, and TimedOut after
+    ``ready_within_s`` seconds.
+    """
+    await trio.lowlevel.checkpoint()
+    node = HostedNode(directory, member, outbox, ready_within_s)
+    try:
+        await _wait_in_trio(node.started)
+        node.require_running()
+        async with node.ledger() as ledger:
+            yield Node(node, ledger, _wait_in_trio)
+    finally:
+        node.stop()
+        with trio.CancelScope(shield=True):
+            await _wait_in_trio(node.ended)
+        node.join()
+
+
+@asynccontextmanager
+async def run_in_asyncio(
+    host: Callable[[], HostedNode], open_ledger: _OpenLedger[_BlockingT], awaited: Callable[[_BlockingT], _LedgerT]
+) -> AsyncIterator[Node[_LedgerT]]:
+    """``run_node`` for asyncio: threads open and close a blocking node, and ``awaited`` wraps its ledger."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        hint = "Trio programs use p2pledger.run_node"
+        raise InvalidInput("asyncio does not run here", hint=hint, code="wrong_loop") from None
+
+    async def cancel_on_failure(block: asyncio.Timeout) -> None:
+        await _wait_in_asyncio(node.ended)
+        block.reschedule(0)
+
+    def close() -> None:
+        if not opening.done():
+            node.stop()
+        if opening.exception() is None:
+            opening.result().close()
+
+    node = host()
+    with futures.ThreadPoolExecutor(2) as threads:
+        opening = threads.submit(copy_context().run, lambda: BlockingNode(node, open_ledger))
+        try:
+            await _wait_in_asyncio(opening)
+            # A timeout is asyncio's cancel scope. ``close`` replaces its TimeoutError with the node's error.
+            async with asyncio.timeout(None) as block:
+                handle = Node(node, awaited(opening.result().ledger), _wait_in_asyncio)
+                watcher = asyncio.create_task(cancel_on_failure(block))
+                try:
+                    yield handle
+                finally:
+                    watcher.cancel()
+        finally:
+            closing, cancelled = threads.submit(close), None
+            while not closing.done():  # Even a repeated cancellation must not leave the directory locked.
+                try:
+                    await _wait_in_asyncio(closing)
+                except asyncio.CancelledError as error:
+                    cancelled = error
+            closing.result()
+            if cancelled is not None:
+                raise cancelled
+
+
+async def _wait_in_trio(future: futures.Future[Any]) -> None:
+    done = trio.Event()
+    future.add_done_callback(in_this_run(done.set))
+    await done.wait()
+
+
+async def _wait_in_asyncio(future: futures.Future[Any]) -> None:
+    """Unlike ``asyncio.wrap_future``, this neither raises the future's error nor passes a cancellation on to it."""
+    loop, done = asyncio.get_running_loop(), asyncio.Event()
+
+    def tell(_: futures.Future[Any]) -> None:
+        with suppress(RuntimeError):  # The loop is closed.
+            loop.call_soon_threadsafe(done.set)
+
+    future.add_done_callback(tell)
+    await done.wait()

@@ -1,0 +1,197 @@
+"""Runs the node of one directory in a thread of its own, for a program that hosts it (``embedded.py``).
+
+The thread has its own Trio run, so the host's event loop and the node never wait for each other's tasks, and Ctrl-C
+reaches only the host. Unlike ``engine/server/process.py`` it leaves the process as it is. The host learns everything
+through futures, which threads, Trio and asyncio can all wait for.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Future
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from p2pledger.client.access.cards import ANY_HOST
+from p2pledger.client.access.connecting import connect
+from p2pledger.client.access.consortium import Consortium, node_directory
+from p2pledger.client.access.directory import clocks_ahead_ms, is_cluster, is_institution
+from p2pledger.client.access.institution import Institution
+from p2pledger.client.access.keyfiles import load_keys
+from p2pledger.client.access.remote import open_wallet
+from p2pledger.client.api.client import Client, TimedOut
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.rpc.health import Health
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.serve import serve
+from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaves
+
+
+class HostedNode:
+    """A node that starts at once, and runs until ``stop`` or its failure. Any thread may call it.
+
+    ``started`` is done when the node is ready, or has ended before. ``ended`` is done when the node has closed its
+    sockets and files, and holds its error.
+    """
+
+    def __init__(self, directory: str | Path, member: str, outbox: str | Path, ready_within_s: float) -> None:
+        if not ready_within_s > 0:
+            raise InvalidInput(f"ready_within_s must be positive, not {ready_within_s!r}", code="usage")
+        self._directory = directory = Path(directory).absolute()
+        self._cluster, self._ahead_ms = _lone_validator(directory), 0
+        if self._cluster is None:
+            institution = Institution.load(directory)
+            self.genesis, self.config = institution.node_genesis(), load_config(institution.folder)
+        else:
+            self.genesis, self._ahead_ms = self._cluster.genesis, clocks_ahead_ms(directory)
+            self.config = replace(load_config(node_directory(directory, self._cluster.validators[0])), peers=())
+        self.host, self.port = ANY_HOST.get(self.config.listen_host, self.config.listen_host), 0
+        self.started: Future[None] = Future()
+        self.ended: Future[None] = Future()
+        self._stopping: Future[None] = Future()
+        self._member, self._outbox, self._ready_within_s = member, outbox, ready_within_s
+        self._server: RunningServer | None = None
+        self._token: trio.lowlevel.TrioToken
+        # A daemon: a host that exits without stopping it must not hang. To the node that is a crash, which it survives.
+        self._thread = threading.Thread(target=self._work, name=f"node {self.config.name}", daemon=True)
+        self._thread.start()
+
+    def stop(self) -> None:
+        """Let the node store what it has, hang up and end. It returns at once."""
+        if not self._stopping.done():
+            self._stopping.set_result(None)
+
+    def join(self) -> None:
+        """Wait for the end of the thread, and raise the node's error if it had one."""
+        self._thread.join()
+        self.ended.result()
+
+    def require_running(self) -> None:
+        """Raise the node's error if it has failed, or InvalidInput ``closed`` if it was stopped."""
+        if self.ended.done():
+            self.ended.result()
+        if self._stopping.done():
+            raise InvalidInput("the node is not running", hint="Use it inside of its with block", code="closed")
+
+    def health(self) -> Future[Health]:
+        """Ask a node that was ready for its health. Errors are those of ``require_running``."""
+        answer: Future[Health] = Future()
+
+        def ask() -> None:
+            assert self._server is not None
+            answer.set_result(self._server.health())
+
+        self.require_running()
+        try:
+            self._token.run_sync_soon(ask)
+        except trio.RunFinishedError:
+            self._thread.join()
+            self.require_running()
+        return answer
+
+    @asynccontextmanager
+    async def ledger(self) -> AsyncIterator[Ledger]:
+        """Connect to a node that was ready. If it fails, the block is cancelled and raises its error."""
+        with trio.CancelScope() as scope:
+            self.ended.add_done_callback(in_this_run(partial(self._cancel_if_failed, scope)))
+            if self._cluster is None:
+                opening = connect(self._directory, member=self._member, outbox=self._outbox)
+            else:
+                opening = self._cluster_ledger(self._cluster, self._member, self._outbox)
+            async with opening as ledger:
+                yield ledger
+        if scope.cancel_called:
+            self.ended.result()
+
+    def _cancel_if_failed(self, scope: trio.CancelScope) -> None:
+        if self.ended.exception() is not None:
+            scope.cancel()
+
+    @asynccontextmanager
+    async def _cluster_ledger(self, cluster: Consortium, member: str, outbox: str | Path) -> AsyncIterator[Ledger]:
+        """``connect`` finds a cluster's nodes through the process that runs it, and here there is none."""
+        name = cluster.session_name(member) if member else self.config.name
+        keypair = cluster.keypair(member) if member else load_keypair(self.config.directory)
+        async with Client.connect(self.host, self.port, self.genesis, keypair, name=name) as client:
+            if outbox:
+                client.keep_outbox(outbox)
+            key_files = partial(load_keys, self._directory)
+            keypairs = cluster.member_keys.values()
+            yield Ledger(client, keypairs, lambda: self._ahead_ms, key_files=key_files, open_wallet=open_wallet)
+
+    def _work(self) -> None:
+        try:
+            trio.run(self._run)
+        except BaseException as error:
+            first, *others = leaves(error)
+            self.ended.set_exception(error if others else first)
+        else:
+            self.ended.set_result(None)
+        self._server = None  # The host may keep its handle, which must not keep the state in memory.
+        if not self.started.done():
+            self.started.set_result(None)
+
+    async def _run(self) -> None:
+        self._token = trio.lowlevel.current_trio_token()
+        why_late = ""
+        async with trio.open_nursery() as nursery:
+
+            def stop() -> None:
+                nursery.cancel_scope.cancel() if self._server is None else self._server.stop()
+
+            async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:
+                await serve(self.config, unix_time=self._unix_time, task_status=task_status)
+                nursery.cancel_scope.cancel()
+
+            self._stopping.add_done_callback(in_this_run(stop))
+            with trio.move_on_after(self._ready_within_s) as patience:
+                self._server = server = await nursery.start(run)
+                self.port = server.port
+                await server.wait_ready()
+                self.started.set_result(None)
+            if patience.cancelled_caught:
+                why_late = "it is still loading its state" if self._server is None else self._server.health().sentence
+                stop()
+        name, where = self.config.name, str(self.config.directory)
+        if why_late:
+            what = f"node {name} did not get ready within {self._ready_within_s:g} s"
+            raise TimedOut(what, where=where, why=why_late, hint="Start the other validators, or raise ready_within_s")
+        if not self._stopping.done():
+            raise NodeStopped(f"node {name} has ended", where=where)
+
+    def _unix_time(self) -> float:
+        return time.time() + self._ahead_ms / 1_000
+
+
+def in_this_run(function: Callable[[], object]) -> Callable[[Future[Any]], None]:
+    """Return a future's callback that calls a function in the present Trio run, unless that has ended."""
+    token = trio.lowlevel.current_trio_token()
+
+    def callback(_: Future[Any]) -> None:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(function)
+
+    return callback
+
+
+def _lone_validator(directory: Path) -> Consortium | None:
+    """Return the keys of a local cluster with one node, or None for any directory but a cluster's."""
+    if is_institution(directory) or not is_cluster(directory):
+        return None
+    cluster = Consortium.load(directory)
+    if len(cluster.validators) > 1 or len(list(directory.glob("nodes/*/"))) > 1:
+        raise InvalidInput(
+            "this is a local cluster of several nodes",
+            where=str(directory),
+            hint="Run it with Cluster(directory=..., processes=False)",
+            code="usage",
+        )
+    return cluster
