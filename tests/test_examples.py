@@ -42,12 +42,15 @@ def test_example_runs(example, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not EXAMPLES, reason="there are no examples")
 def test_examples_pass_strict_type_checks():
     """The project's own settings let it use the cache of ``make lint``."""
     command = [sys.executable, "-m", "mypy", "--strict", *EXAMPLES]
     done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_examples_with_a_limit_exist():
+    assert MAX_LINES.keys() <= {example.name for example in EXAMPLES}
 
 
 @each_example

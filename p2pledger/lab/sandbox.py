@@ -114,7 +114,8 @@ class Sandbox(Chain):
         )
         issues = [Issue(identifier, self._accounts[name], units) for name in names] if _checked_units(units) else []
         define = Define(identifier, int(kind), 0, self._accounts[_ISSUER], instrument)
-        for operations in ([define], *(issues[at : at + step] for at in range(0, len(issues), step))):
+        groups: list[Sequence[Operation]] = [[define], *(issues[at : at + step] for at in range(0, len(issues), step))]
+        for operations in groups:
             block = self.build([self.sign(operations, _ISSUER)])
             for reason in self.execute(block).refused().values():
                 raise InvalidInput(f"{asset} cannot be issued", why=reason.sentence.rstrip("."), code=reason.title)

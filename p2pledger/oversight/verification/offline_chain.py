@@ -222,7 +222,7 @@ class Chain:
             raise InvalidInput("this chain cannot build blocks", why=why, code="no_proposer")
         if time_ms is None:
             time_ms = parent.time_ms + parameters_in_force(self.state).block_interval_ms
-        if not isinstance(time_ms, int) or not parent.time_ms < time_ms <= U64_MAX:
+        if type(time_ms) is not int or not parent.time_ms < time_ms <= U64_MAX:
             raise InvalidInput(f"time_ms must be an integer above {parent.time_ms}, not {time_ms!r}", code="bad_time")
         batches = self._batches_of(self._screened(transactions), proposer, validators.epoch)
         digests = tuple(batch.digest for batch in batches)
