@@ -63,6 +63,11 @@ class Driver:
     def wake_transport(self) -> None:
         self.loop.notify(self.transport.wake)
 
+    def leave(self, address: tuple[str, int]) -> None:
+        self.mesh.seal(_now_ms(), _wall_ms())
+        self.mesh.leave(address)
+        self.wake_transport()
+
     async def finish(self) -> None:
         """Send the queued messages, and wait until the peers have confirmed them."""
         self.is_open = False

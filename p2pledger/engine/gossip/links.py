@@ -52,7 +52,7 @@ class Links:
     def disconnect(self, key: bytes, code: str, sentence: str) -> None:
         number = self.sessions.get(key)
         if number is not None:
-            self._effects.append(Disconnect(number, code, sentence))
+            self._effects += [*self._relay_effects(), Disconnect(number, code, sentence)]
             self._forget(number)
 
     def take_effects(self) -> list[Effect]:

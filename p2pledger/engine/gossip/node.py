@@ -74,6 +74,7 @@ class Node:
         place, links = host_and_port(address), self._mesh.links
         is_new = place not in self._mesh.targets
         target = self._mesh.targets.setdefault(place, Target())
+        target.failure = ""
         self._driver.wake_transport()
 
         def is_connected() -> bool:
@@ -92,9 +93,10 @@ class Node:
         return target.key
 
     def leave(self, address: str) -> None:
-        """Disconnect from an address that this node has joined, and stop reconnecting."""
-        self._mesh.leave(host_and_port(address))
-        self._driver.wake_transport()
+        """Disconnect from an address that this node has joined, and stop reconnecting. Messages that were published
+        before get one more second to be sent.
+        """
+        self._driver.leave(host_and_port(address))
 
     async def wait_for_peers(self, count: int = 1) -> None:
         """Wait until at least ``count`` nodes are directly connected."""
@@ -106,7 +108,7 @@ class Node:
         waits while the peers cannot keep up. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
         above ``MAX_MESSAGE_BYTES``.
         """
-        _check_topic(topic)
+        topic = _checked_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
             data = _checked_data(data)
         mesh = self._mesh
@@ -128,7 +130,7 @@ class Node:
         64 MiB; beyond that, the oldest are dropped and counted in ``Subscription.missed``.
         """
         self._driver.check_open()
-        _check_topic(topic)
+        topic = _checked_topic(topic)
         if max_messages < 1:
             raise InvalidInput(f"max_messages must be at least 1, not {max_messages}")
         inbox, inboxes = Inbox(max_messages), self._driver.inboxes
@@ -194,9 +196,11 @@ def _check_callback(name: str, callback: object) -> None:
         raise InvalidInput(f"{name} must be a plain function that returns True or False")
 
 
-def _check_topic(topic: object) -> None:
+def _checked_topic(topic: object) -> str:
+    """Return the topic as a plain ``str``: the codec refuses subclasses, such as the members of an enum."""
     if not (isinstance(topic, str) and topic.isprintable() and 0 < len(topic.encode()) <= MAX_TOPIC_BYTES):
         raise InvalidInput(f"a topic must be printable text of 1 to {MAX_TOPIC_BYTES} bytes", code="bad_topic")
+    return str.__str__(topic)
 
 
 def _checked_data(data: object) -> bytes:
