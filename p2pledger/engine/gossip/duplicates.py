@@ -19,7 +19,11 @@ from p2pledger.engine.gossip.envelope import Envelope
 MAX_AGE_MS: Final = 120_000
 """The most by which an envelope's time may differ from the receiver's clock."""
 MAX_RUNS: Final = 8_192
-MAX_GAPS: Final = 512
+MAX_GAPS: Final = 65_536
+"""A relay that rejects every second message leaves a gap for each, until a slower path fills them."""
+MAX_FRAGMENTED_RUNS: Final = 64
+MIN_GAPS: Final = 512
+"""Every run may have this many gaps. Only the ``MAX_FRAGMENTED_RUNS`` that were heard last keep more."""
 
 
 class Run:
@@ -38,6 +42,10 @@ class Run:
         """How many numbers between the lowest and the highest have not arrived."""
         return self._bounds[-1] - self._bounds[0] - self._count if self._bounds else 0
 
+    @property
+    def gaps(self) -> int:
+        return len(self._bounds) // 2 - 1
+
     def add(self, number: int) -> bool:
         """Record a number, and return whether it is new."""
         bounds = self._bounds
@@ -52,10 +60,12 @@ class Run:
                 del bounds[at + 1 : at + 3]
             if at and bounds[at - 1] == number:
                 del bounds[at - 1 : at + 1]
-            if len(bounds) > 2 * (MAX_GAPS + 1):
-                del bounds[1:3]
         self._count += 1
         return True
+
+    def limit_gaps(self, count: int) -> None:
+        """Close all but the newest ``count`` gaps."""
+        del self._bounds[1 : -2 * count - 1]
 
 
 class Runs:
@@ -63,6 +73,7 @@ class Runs:
 
     def __init__(self) -> None:
         self._runs: OrderedDict[bytes, Run] = OrderedDict()
+        self._fragmented: OrderedDict[Run, None] = OrderedDict()
         self._forgotten_ms = -1
         """The newest time of any forgotten run. Its envelopes stay expired even if the clock is set back."""
         self._forgotten_missing = 0
@@ -87,8 +98,14 @@ class Runs:
         return Run() if run is None else run
 
     def keep(self, envelope: Envelope, run: Run) -> None:
-        """Store the run of an envelope from which a message was delivered."""
+        """Store the run of an envelope whose numbers have been added, and apply the limits on gaps."""
         name = envelope.origin + envelope.run_id
         run.newest_ms = max(run.newest_ms, envelope.time_ms)
         self._runs[name] = run
         self._runs.move_to_end(name)
+        if run.gaps > MIN_GAPS:
+            run.limit_gaps(MAX_GAPS)
+            self._fragmented[run] = None
+            self._fragmented.move_to_end(run)
+            if len(self._fragmented) > MAX_FRAGMENTED_RUNS:
+                self._fragmented.popitem(last=False)[0].limit_gaps(MIN_GAPS)

@@ -237,7 +237,7 @@ class Mesh:
         valid = new if self._validate is None else list(filter(self._validate, new))
         counters.duplicates += len(present) - len(new)
         counters.rejected += len(new) - len(valid)
-        if valid:  # Origins whose messages are all rejected take no room.
+        if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.
             self.runs.keep(envelope, run)
         return valid
 
