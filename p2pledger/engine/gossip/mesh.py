@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Final
 
 from p2pledger import core
@@ -110,7 +111,10 @@ class Mesh:
         self._run_id = run_id
         self._validate = validate
         self._warn = warn
-        self._relay = Relay(keypair.public_key, relays=False, patience_ms=_PATIENCE_MS, shuns=False)
+        # All neighbours may push at once, and a payload refused for lack of shared room would be lost.
+        self._relay = Relay(
+            keypair.public_key, relays=False, patience_ms=_PATIENCE_MS, shuns=False, max_incomplete_bytes=inf
+        )
         self._queue: list[tuple[str, bytes]] = []
         self._next_sequence = 0
         self.queued_bytes = 0

@@ -172,16 +172,25 @@ class Relay:
 
     ``degree``: neighbours to which payloads are pushed. ``out`` is to be emptied by the caller after each call.
     ``patience_ms``: how long a neighbour may take for a payload that it owes. ``shuns``: ignore those with a low score.
+    ``max_incomplete_bytes``: the room for payloads under way from all neighbours; each also has a limit of its own.
     """
 
     def __init__(
-        self, key: bytes, *, relays: bool, degree: int = 6, patience_ms: int = _PATIENCE_MS, shuns: bool = True
+        self,
+        key: bytes,
+        *,
+        relays: bool,
+        degree: int = 6,
+        patience_ms: int = _PATIENCE_MS,
+        shuns: bool = True,
+        max_incomplete_bytes: float = _MOST_COMING_BYTES,
     ) -> None:
         self._key = key
         self._relays = relays
         self._degree = degree
         self._patience_ms = patience_ms
         self._shunned_below = _SHUNNED_BELOW if shuns else -inf
+        self._max_incomplete_bytes = max_incomplete_bytes
         self._choices = 0
         self.neighbours: dict[bytes, Neighbour] = {}
         self.counters = RelayCounters()
@@ -350,7 +359,7 @@ class Relay:
             (neighbour.score < self._shunned_below and (wanted is None or wanted.asked != key))
             or len(of_one) >= _MOST_COMING_OF_ONE
             or sum(of_one) + head.size_bytes > _MOST_COMING_OF_ONE_BYTES
-            or self._coming_bytes + head.size_bytes > _MOST_COMING_BYTES
+            or self._coming_bytes + head.size_bytes > self._max_incomplete_bytes
         ):
             self.counters.refused += 1
             return
