@@ -7,7 +7,9 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from enum import StrEnum
 from itertools import pairwise
 from pathlib import Path
 
@@ -252,6 +254,51 @@ async def test_leaving_the_block_sends_everything_and_frees_the_port_and_the_thr
 
 
 @on_both_loops
+async def test_a_message_published_before_leave_reaches_the_peer():
+    async with chain(2) as (receiver, origin):
+        await origin.publish("t", b"goodbye")
+        origin.leave(receiver.address)
+        await until(lambda: not receiver.peers)
+        assert (receiver.counters.received, origin.counters.unsent) == (1, 0)
+
+
+@on_both_loops
+async def test_a_topic_may_be_a_member_of_an_enum():
+    topic = StrEnum("Topic", ["prices"]).prices
+    async with chain(2) as (origin, receiver):
+        subscription = receiver.subscribe(topic)
+        await origin.publish(topic, b"1")
+        assert (await subscription.receive()).topic == "prices"
+
+
+@on_both_loops
+async def test_a_join_does_not_report_an_earlier_refusal():
+    verdicts = iter([False, True])
+    async with gossip.listen(admit=lambda key: next(verdicts)) as other, gossip.listen(peers=[other.address]) as node:
+        with pytest.raises(gossip.CannotConnect):
+            await node.join(other.address)
+        assert await node.join(other.address) == other.key
+
+
+@pytest.mark.slow
+async def test_leaving_the_block_waits_for_a_slow_peer_that_keeps_reading(monkeypatch, caplog):
+    def validate(message):
+        time.sleep(0.01)
+        return True
+
+    async def publish(address):
+        async with gossip.listen() as origin:
+            await origin.join(address)
+            for _ in range(400):
+                await origin.publish("t", bytes(1_500))
+
+    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_PATIENCE_MS", 2_000)
+    async with gossip.listen(validate=validate) as receiver:
+        await anyio.to_thread.run_sync(anyio.run, publish, receiver.address)
+        assert (receiver.counters.received, caplog.text) == (400, "")
+
+
+@on_both_loops
 async def test_a_failed_signer_stops_the_node_loudly():
     class Failing(Keypair):
         def sign(self, message):
@@ -399,6 +446,21 @@ async def test_a_frozen_peer_is_left_behind_and_its_loss_reported(caplog):
                 await anyio.sleep(0.3)
         _, missing, _ = await report_of(process)
         assert 100 < int(missing) < 300, "the queue holds about 500"
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeypatch, caplog):
+    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_PATIENCE_MS", 500)
+    monkeypatch.setattr("p2pledger.engine.gossip.transport._PUBLISHER_PATIENCE_S", 1.0)
+    async with AsyncExitStack() as processes, gossip.listen() as node:
+        for _ in range(2):
+            await processes.enter_async_context(frozen_receiver(node.address))
+        for _ in range(4):
+            await node.publish("t", bytes(4 * MIB))
+    one, other = [record.created for record in caplog.records if "has read nothing" in record.message]
+    assert other - one < 0.5
+    assert caplog.text.count("has not confirmed") == 2
 
 
 @pytest.mark.slow

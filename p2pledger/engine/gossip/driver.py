@@ -9,6 +9,7 @@ from functools import partial
 from math import inf
 from typing import Final, TypeVar
 
+from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import RUN_ID_BYTES
 from p2pledger.engine.gossip.loops import current_loop
 from p2pledger.engine.gossip.mesh import Mesh, Message
@@ -22,6 +23,8 @@ from p2pledger.primitives.keys import Keypair
 
 _T = TypeVar("_T")
 _WARN_EVERY_S: Final = 10.0
+_CONFIRM_PATIENCE_MS: Final = 10_000
+"""How long a stopping node waits without progress. A peer may pause for 5 s because of a stalled peer of its own."""
 
 
 class Driver:
@@ -38,7 +41,7 @@ class Driver:
         guarded = None if validate is None else partial(self._ask, "validate", validate)
         self._admit = admit
         self._warned_s: dict[str, float] = {}
-        self._has_flushed_last = False
+        self._confirming_since_ms: int | None = None
         self.mesh = Mesh(network_hash, keypair, os.urandom(RUN_ID_BYTES), validate=guarded, warn=self._warn)
         self.loop = current_loop()
         self.transport = Transport(LocalEnd(network_hash, keypair, OBSERVER, ""), self, self.loop)
@@ -102,7 +105,7 @@ class Driver:
         now_ms = _now_ms()
         self.mesh.seal(now_ms, _wall_ms())
         if is_last:
-            self._has_flushed_last = True
+            self._confirming_since_ms = now_ms
             self.mesh.targets.clear()
             for key in self.mesh.links.sessions:
                 self.mesh.links.ping(key)
@@ -115,9 +118,6 @@ class Driver:
             self.failure = _failure_of(error)
         self.is_open, self.has_stopped = False, True
         self.mesh.discard_queue("the node was stopped")
-        if self._has_flushed_last:
-            for key in self.mesh.links.unanswered:
-                self._warn("", f"peer {key.hex()} has not confirmed the last messages, and may have lost some")
         for inboxes in self.inboxes.values():
             for inbox in inboxes:
                 inbox.close(self.failure)
@@ -125,8 +125,14 @@ class Driver:
 
     def _effects(self, now_ms: int) -> list[Effect]:
         self.changed.wake()
-        if self._has_flushed_last and not self.mesh.links.unanswered:
-            self.loop.notify(self.transport.confirmed)
+        links, since_ms = self.mesh.links, self._confirming_since_ms
+        if since_ms is not None:
+            deadline_ms = min(max(since_ms, links.progress_ms) + _CONFIRM_PATIENCE_MS, since_ms + MAX_AGE_MS)
+            if not links.unanswered or now_ms > deadline_ms:
+                for key in links.unanswered:
+                    self._warn("", f"peer {key.hex()} has not confirmed the last messages, and may have lost some")
+                self._confirming_since_ms = None
+                self.loop.notify(self.transport.confirmed)
         return self.mesh.take_effects(now_ms)
 
     def _ask(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:

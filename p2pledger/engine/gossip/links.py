@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import Final
 
 from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
-from p2pledger.engine.network.relay import Delivery, Relay
+from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
 from p2pledger.primitives.chain.messages import Ping, Pong, decode_message
 from p2pledger.primitives.errors import PeerFault
+
+_STILL_READING: Final = Pong(1)
+"""Sent unasked. It tells a neighbour that waits for the answer to its ping that this node is slow, not frozen."""
 
 
 class Links:
@@ -19,9 +23,12 @@ class Links:
         """The session of each neighbour's key."""
         self.unanswered: Counter[bytes] = Counter()
         """The neighbours that owe an answer to ``ping``, and how many."""
+        self.progress_ms = 0
+        """When one of them last reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
         self._keys: dict[int, bytes] = {}
+        self._reported_ms: dict[int, int] = {}
         self._effects: list[Effect] = []
 
     def handle(self, event: Event, now_ms: int) -> list[Delivery]:
@@ -63,16 +70,22 @@ class Links:
         key, message = self._keys[number], decode_message(payload)
         if isinstance(message, Ping):
             self._effects.append(Send(number, Pong(message.sent_ms).encode()))
-        elif isinstance(message, Pong):
-            self.unanswered -= Counter([key])
-        else:
+        elif not isinstance(message, Pong):
+            if now_ms >= self._reported_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
+                self._reported_ms[number] = now_ms
+                self._effects.append(Send(number, _STILL_READING.encode()))
             return self.relay.receive(key, message, now_ms)
+        elif message != _STILL_READING:
+            self.unanswered -= Counter([key])
+        elif key in self.unanswered:
+            self.progress_ms = now_ms
         return []
 
     def _forget(self, number: int) -> None:
         key = self._keys.pop(number, None)
         if key is not None:
             del self.sessions[key]
+            self._reported_ms.pop(number, None)
             self.unanswered.pop(key, None)
             self.relay.closed(key)
 

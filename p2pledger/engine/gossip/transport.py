@@ -37,6 +37,7 @@ from p2pledger.engine.network.effects import (
 )
 from p2pledger.engine.network.relay import HEARTBEAT_MS
 from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalEnd, Sessions
+from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
 
 LOG: Final = logging.getLogger("p2pledger.gossip")
@@ -46,7 +47,6 @@ _READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
 _READER_PATIENCE_S: Final = 5.0
 _PUBLISHER_PATIENCE_S: Final = 10.0
 """Longer than a reader's, so that a neighbour that waits for a stalled peer does not count as stalled itself."""
-_CONFIRM_WITHIN_S: Final = 5.0
 
 
 class Program(Protocol):
@@ -93,7 +93,7 @@ class Transport:
         self.wake()
 
     def confirmed(self) -> None:
-        """All peers have confirmed the last messages."""
+        """All peers have confirmed the last messages, or the program has given up on them."""
         self._confirmed.set()
 
     async def run(self, address: Address) -> None:
@@ -106,8 +106,7 @@ class Transport:
                 await self._loop.call(partial(self._program.listening, port))
                 nursery.start_soon(self._beat)
                 await self._send_published()
-                with trio.move_on_after(_CONFIRM_WITHIN_S):
-                    await self._confirmed.wait()
+                await self._confirmed.wait()
                 await self._sessions.stop()
         except Exception as error:
             failure = error
@@ -144,7 +143,8 @@ class Transport:
             await self._woken.wait()
             self._woken, is_last = trio.Event(), self._is_finishing
             receivers = await self._exchange(partial(self._program.flush, is_last))
-            await self._wait_for_room(receivers, 1 if is_last else _PUBLISHER_LIMIT_BYTES, _PUBLISHER_PATIENCE_S)
+            if not is_last:
+                await self._wait_for_room(receivers, _PUBLISHER_LIMIT_BYTES, _PUBLISHER_PATIENCE_S)
 
     async def _exchange(self, step: Callable[[], list[Effect]]) -> set[int]:
         """Run a step of the protocol and apply its effects. Return the sessions to which it has sent."""
@@ -187,6 +187,8 @@ class Transport:
         return False
 
     async def _wait_for_room(self, numbers: set[int], limit_bytes: int, patience_s: float) -> None:
+        """Wait for all sessions together: several frozen peers must not make this node look frozen too."""
+        full: list[tuple[int, Session]] = []
         for number in numbers:
             session = self._sessions.get(number)
             if session is None:
@@ -196,15 +198,23 @@ class Transport:
                 or session.counters.bytes_out > self._stalled[number] + _READER_LIMIT_BYTES
             ):
                 del self._stalled[number]
-            while session.queued_bytes >= limit_bytes and session.ending is None and number not in self._stalled:
-                sent_bytes = session.counters.bytes_out
-                with trio.move_on_after(patience_s) as waiting:
-                    await session.wait_queued_below(session.queued_bytes)
-                is_idle = waiting.cancelled_caught and session.counters.bytes_out == sent_bytes
-                if is_idle and number not in self._stalled:
-                    self._stalled[number] = sent_bytes
-                    key = session.identity.node_key.hex()
-                    LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, patience_s)
+            if session.queued_bytes >= limit_bytes:
+                full.append((number, session))
+        if full:
+            async with trio.open_nursery() as nursery:
+                for number, session in full:
+                    nursery.start_soon(self._wait_for_session, number, session, limit_bytes, patience_s)
+
+    async def _wait_for_session(self, number: int, session: Session, limit_bytes: int, patience_s: float) -> None:
+        while session.queued_bytes >= limit_bytes and session.ending is None and number not in self._stalled:
+            sent_bytes = session.counters.bytes_out
+            with trio.move_on_after(patience_s) as waiting:
+                await session.wait_queued_below(session.queued_bytes)
+            is_idle = waiting.cancelled_caught and session.counters.bytes_out == sent_bytes
+            if is_idle and number not in self._stalled:
+                self._stalled[number] = sent_bytes
+                key = session.identity.node_key.hex()
+                LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, patience_s)
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:

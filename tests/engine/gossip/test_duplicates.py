@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.engine.gossip.duplicates import MAX_AGE_MS, MAX_GAPS, MAX_RUNS, Run, Runs
+from p2pledger.engine.gossip.duplicates import MAX_AGE_MS, MAX_FRAGMENTED_RUNS, MAX_GAPS, MAX_RUNS, MIN_GAPS, Run, Runs
 from p2pledger.engine.gossip.envelope import Envelope
 
 
@@ -16,18 +16,28 @@ def test_a_run_agrees_with_a_set(numbers):
         assert run.missing == max(seen) + 1 - min(seen) - len(seen)
 
 
+def envelope(number, time_ms=0):
+    return Envelope(number.to_bytes(32), bytes(8), 0, time_ms, (), ())
+
+
 def test_too_many_gaps_close_the_oldest():
     run, evens = Run(), range(0, 2 * (MAX_GAPS + 2), 2)
     assert all(map(run.add, evens))
+    Runs().keep(envelope(0), run)
     assert not any(map(run.add, evens))
     assert (run.add(1), run.add(3)) == (False, True)
     assert run.missing == MAX_GAPS
 
 
-def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
-    def envelope(number, time_ms):
-        return Envelope(number.to_bytes(32), bytes(8), 0, time_ms, (), ())
+def test_only_the_runs_heard_last_keep_many_gaps():
+    runs, each = Runs(), [Run() for _ in range(MAX_FRAGMENTED_RUNS + 1)]
+    for number, run in enumerate(each):
+        assert all(map(run.add, range(0, 2 * (MIN_GAPS + 2), 2)))
+        runs.keep(envelope(number), run)
+    assert [run.gaps for run in each] == [MIN_GAPS] + [MIN_GAPS + 1] * MAX_FRAGMENTED_RUNS
 
+
+def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
     runs = Runs()
     for number in range(MAX_RUNS):
         run = runs.find(envelope(number, 1_000), 1_000)

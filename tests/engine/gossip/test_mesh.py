@@ -21,7 +21,15 @@ from p2pledger.engine.network.effects import (
     SessionOpened,
 )
 from p2pledger.engine.network.relay import Relay
-from p2pledger.primitives.chain.messages import HavePayloads, Payload, WantPayload, decode_message, payload_id
+from p2pledger.primitives.chain.messages import (
+    HavePayloads,
+    Payload,
+    PayloadHead,
+    Pong,
+    WantPayload,
+    decode_message,
+    payload_id,
+)
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair, verify
@@ -91,7 +99,8 @@ def test_a_replay_is_not_delivered_again_but_a_repeated_payload_is():
     assert node.receive(signed(b"x"), topic=1) == [], "another payload id for the relay"
     assert node.receive(signed(b"x"), after_ms=MAX_AGE_MS) == [], "the relay has forgotten the id"
     assert node.receive(signed(b"x"), after_ms=10 * MAX_AGE_MS) == []
-    assert (node.mesh.counters.duplicates, node.mesh.counters.expired, node.sent()) == (2, 1, [])
+    assert (node.mesh.counters.duplicates, node.mesh.counters.expired) == (2, 1)
+    assert node.sent() == [(0, Pong(1))] * 2, "only the reports that it is still reading"
 
 
 @pytest.mark.parametrize("sign", [-1, 1])
@@ -121,6 +130,26 @@ def test_a_rejected_message_is_removed_and_the_rest_relayed():
 
     assert next_node.receive_frames([frame]) == [b"one", b"two"]
     assert next_node.receive(envelope, session=1) == [b"bad"], "removal does not suppress it on another path"
+
+
+def test_a_filtering_relay_does_not_suppress_a_long_burst_on_a_slower_path():
+    node = Node()
+    bursts = [signed(*[b""] * 500, first=first) for first in range(0, 10_000, 500)]
+    for burst in bursts:
+        assert len(node.receive(burst.keeping(range(0, 500, 2)))) == 250
+    assert len(node.receive(*bursts, session=1)) == 5_000
+    assert node.mesh.runs.missing == 0
+
+
+def test_many_neighbours_may_send_the_largest_message_at_once():
+    node = Node()
+    for session in range(3, 23):
+        node.mesh.handle([SessionOpened(session, Identity(bytes([session]) * 32, OBSERVER, ""))], 0, WALL_MS)
+        node.receive_frames([PayloadHead(0, MAX_MESSAGE_BYTES, bytes([session]) * 32 * 64)], session)
+    relay, data = Relay(b"", relays=False), bytes(MAX_MESSAGE_BYTES)
+    relay.opened(b"node", is_dialled=True)
+    relay.publish(0, signed(data).encode(), 0)
+    assert len(node.receive_frames([outgoing.message for outgoing in relay.out])) == 1
 
 
 @pytest.mark.parametrize("is_valid", [True, False])
