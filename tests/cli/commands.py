@@ -2,7 +2,9 @@
 
 import json
 import os
-from collections.abc import Callable
+import subprocess
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,6 +29,18 @@ class Done:
 
 
 Command = Callable[..., Done]
+
+
+def start_together(generators: Sequence[subprocess.Popen[str]]) -> None:
+    """Wait until each 'bench load --start -' is ready, and give them one start."""
+    for process in generators:
+        talk = ""
+        while not (line := process.stderr.readline()).startswith("ready"):
+            assert line, talk
+            talk += line
+    start = time.time() + 1
+    for process in generators:
+        print(start, file=process.stdin, flush=True)
 
 
 def environment(**more: str) -> dict[str, str]:

@@ -1,16 +1,20 @@
 """p2pledger bench load and merge, and users' workloads, on real clusters."""
 
 import json
-import time
+import subprocess
+import sys
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from decimal import Decimal
 from pathlib import Path
 
 import pytest
 
 from p2pledger import sync
-from tests.cli.commands import Command, Done
+from p2pledger.lab.bench.live import Target
+from p2pledger.lab.bench.settlement_run import Plan
+from p2pledger.primitives.chain.parameters import Parameters
+from tests.cli.commands import Command, Done, environment, start_together
 
 pytestmark = pytest.mark.slow
 
@@ -41,6 +45,13 @@ async def mixed(setup):
             yield Request([Transfer(bytes.fromhex(ann), bytes.fromhex(bob), asset_id("USD@NONE"), 1)])
     finally:
         await setup.do("transfer", source=ann, target="broker-1", asset="CNY@ICBC", amount=7)
+
+async def steady(setup):
+    for number in range(setup.count):
+        if number == 1_024:
+            for _ in range(90):
+                await setup.do("transfer", **PAYMENT)
+        yield Request.of("transfer", **PAYMENT, bad_signature=number % 4 == 0)
 
 async def surprised(setup):
     while True:
@@ -92,16 +103,47 @@ def first_run(folder: str) -> dict:
     return json.loads(Path(folder, "runs", "001.json").read_text())
 
 
-def test_two_generators_share_a_directory_and_nothing_else(
-    p2pledger: Command, p2pledger_process: Command, cluster: sync.Cluster
-) -> None:
+def asking(stack: ExitStack, cluster: sync.Cluster, *words: object) -> subprocess.Popen[str]:
+    """Start a generator that asks for the start of each run."""
+    command = (sys.executable, "-m", "p2pledger", "bench", "load", "-d", cluster.directory, "--start", "-", *words)
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    process = stack.enter_context(subprocess.Popen([*map(str, command)], text=True, env=environment(), **pipes))
+    stack.callback(process.kill)
+    return process
+
+
+@pytest.mark.parametrize(("answer", "code"), [("1\n", "start_missed"), ("", "usage")])
+def test_a_start_that_is_past_or_missing_ends_the_load(cluster: sync.Cluster, answer: str, code: str) -> None:
+    with ExitStack() as stack:
+        data, talk = asking(stack, cluster, *SHORT, "--out", "out", "--json").communicate(answer, 120)
+    assert json.loads(data)["code"] == code
+    assert "opening 16 accounts for CCDC, and issuing" in talk
+    assert not Path("out").exists()
+
+
+@pytest.mark.parametrize(("every_s", "apart_ms"), [(None, 60_000), (25.5, 25_500)])
+def test_runs_follow_a_fixed_start_at_equal_intervals(every_s: float | None, apart_ms: int) -> None:
+    starts_ms = Target(Path(), start_ms=10**13, every_s=every_s).starts_ms([Plan(seconds=20, limit_s=10)] * 3)
+    assert starts_ms == [10**13, 10**13 + apart_ms, 10**13 + 2 * apart_ms]
+
+
+def test_a_run_outlasts_the_replay_window(p2pledger: Command, tmp_path: Path) -> None:
+    """The first 1,024 requests expire while the workload is still read. Most of the run is signed as it goes."""
+    parameters = Parameters(replay_window=100, block_interval_ms=15)
+    with sync.Cluster(1, seed=7, directory=tmp_path / "cluster", parameters=parameters) as own:
+        words = ("--workload", "mine.py:steady", "--rates", 300, "--seconds", 4, "--warmup", 0, "--out", "out")
+        done = p2pledger("bench", "load", "-d", own.directory, *words, "--json")
+    assert (done.code, outcomes(done)) == (0, {"committed": (900, 0), "bad_signature": (300, 300)})
+
+
+def test_two_generators_share_a_directory_and_nothing_else(p2pledger: Command, cluster: sync.Cluster) -> None:
     ledger = cluster.ledger()
     before = {member.name: ledger.holdings(member.name) for member in cluster.genesis.members}
-    common = ("bench", "load", "-d", cluster.directory, *SHORT, "--start", time.time() + 15, "--runs", 2, "--every", 6)
-    with ThreadPoolExecutor() as threads:
-        both = list(threads.map(lambda n: p2pledger_process(*common, "--generator", f"{n}/2", "--out", n), (1, 2)))
-    assert [done.code for done in both] == [0, 0], both
-    assert "opening 16 accounts for CCDC, and issuing" in both[0].talk
+    with ExitStack() as stack:
+        both = [asking(stack, cluster, *SHORT, "--runs", 2, "--generator", f"{n}/2", "--out", n) for n in (1, 2)]
+        start_together(both)
+        start_together(both)
+        assert [process.wait(120) for process in both] == [0, 0]
     assert before == {name: ledger.holdings(name) for name in before}
 
     done = p2pledger("bench", "merge", 2, 1, "--out", "both", "--json")
@@ -181,7 +223,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         (("--start", "2100-01-01T00:00"), "with its offset"),
         (("--start", "2100-01-01T00:00Z", "--every", 5), "longer than --seconds"),
         (("--node", "CCCD"), "no node 'CCCD'"),
-        (("--seconds", 600), "at most --seconds 49.5"),
+        (("--start", "-", "--every", 60), "--every needs --start with a time"),
     ],
 )
 def test_a_load_that_cannot_run_is_refused_and_changes_nothing(

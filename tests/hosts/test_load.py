@@ -3,13 +3,13 @@
 import json
 import subprocess
 import sys
-import time
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
 from p2pledger.lab.bench.merge import merge
+from tests.cli.commands import start_together
 from tests.hosts.institutions import P2PLEDGER, Institution, each, found, issue
 from tests.hosts.namespaces import PATIENCE_S, hosts_of
 
@@ -65,12 +65,14 @@ def test_the_merged_counts_of_two_generators_agree_with_the_blocks(tmp_path: Pat
         assert "Bank or CSD" in refusal["hint"]
 
         (bank.host.folder / "mine.py").write_text(PAYMENTS)
-        common = "bench", "load", "--start", int(time.time()) + 15, "--seconds", 2, "--warmup", 0, "--out", "load"
+        common = "bench", "load", "--start", "-", "--seconds", 2, "--warmup", 0, "--out", "load"
         own = {
             csd: ("--generator=1/2", "--rates=100"),
             bank: ("--generator=2/2", "--rates=75", "--workload=mine.py:payments"),
         }
-        generators = [one.host.start(*P2PLEDGER, *common, *own[one], stdout=subprocess.DEVNULL) for one in own]
+        streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+        generators = [one.host.start(*P2PLEDGER, *common, *own[one], **streams) for one in own]
+        start_together(generators)
         assert [process.wait(PATIENCE_S) for process in generators] == [0, 0]
 
         in_blocks = Counter(json.loads(birch.host.run(sys.executable, "-c", RECOUNT).data))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from pathlib import Path
 from typing import Annotated
 
@@ -66,7 +67,11 @@ def load(
     ] = "1/1",
     start: Annotated[
         str,
-        typer.Option("--start", metavar="TIME", help="When the first run begins: Unix seconds, or 2026-03-02T10:00Z."),
+        typer.Option(
+            "--start",
+            metavar="TIME",
+            help="When the first run begins: Unix seconds, or 2026-03-02T10:00Z. With -, each run asks for it.",
+        ),
     ] = "",
     every: Annotated[
         float | None,
@@ -103,7 +108,8 @@ def load(
     if part is None:
         raise InvalidInput(f"--generator cannot be {generator!r}", hint="The second of four is 2/4", code="usage")
     number, count = map(int, part.groups())
-    target = Target(directory, tuple(nodes or ()), number, count, _read_start_ms(start) if start else None, every)
+    start_ms, ask = None if start in ("", "-") else _read_start_ms(start), _ask_start_ms if start == "-" else None
+    target = Target(directory, tuple(nodes or ()), number, count, start_ms, every, ask)
     ways = arrivals or [f"fixed:{rate.strip()}" for rate in rates.split(",")]
     plan = Plan(workload, ways[0], seconds, warmup, limit, seed=seed, tries_again=retries)
     folder = folder_of("load" if count == 1 else f"load-{number}of{count}", out)
@@ -134,6 +140,13 @@ def merge(
     show(results, as_json)
     if missing:
         raise SystemExit(ExitCode.FAILED)
+
+
+def _ask_start_ms() -> int:
+    say("ready: enter the start")
+    # Unbuffered: a thread that holds the lock of a buffer would abort the interpreter after an interrupt.
+    with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as lines:
+        return _read_start_ms(lines.readline(100).decode(errors="replace").strip())
 
 
 def _read_start_ms(text: str) -> int:

@@ -18,6 +18,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from hashlib import sha256
+from itertools import cycle, takewhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -33,7 +34,7 @@ from p2pledger.lab.bench.finality import Settings, finish, rows_of
 from p2pledger.lab.bench.machine import describe_machine
 from p2pledger.lab.bench.priority import ahead_of_others, may_run_ahead
 from p2pledger.lab.bench.progress import Progress
-from p2pledger.lab.bench.request_desk import WorkloadLedger, signed_requests, valid_heights
+from p2pledger.lab.bench.request_desk import RequestDesk, WorkloadLedger, valid_heights
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import (
     IN_MEMORY,
@@ -48,7 +49,7 @@ from p2pledger.lab.bench.settlement_run import (
 )
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG
-from p2pledger.lab.load.chain import RESTING, UNREACHABLE
+from p2pledger.lab.load.chain import UNREACHABLE
 from p2pledger.lab.load.cluster_queries import look_up
 from p2pledger.lab.load.generator import Generator, Session
 from p2pledger.lab.load.orders import Order
@@ -69,7 +70,12 @@ _SEEDS_APART: Final = 100_000
 """Between generators; the seeds of one generator's runs are consecutive."""
 _CONNECT_AHEAD_S: Final = 3.0
 _CONNECT_WITHIN_S: Final = 30.0
+_ANSWER_WITHIN_S: Final = 5.0
 _LOOK_AGAIN_S: Final = 1.0
+_MIN_SIGNED_AHEAD_S: Final = 0.05
+_MAX_SIGNED_AHEAD_S: Final = 10.0
+_REMEMBERED_S: Final = 60.0
+"""After its limit, for which a transaction can still turn out to be committed. It bounds the memory under overload."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +84,8 @@ class Target:
 
     ``nodes`` receive the load: by default an institution's own node, or all nodes of a cluster. ``generator`` counts
     from 1 to ``generators``. ``start_ms`` is the Unix time of the first run, and the others follow ``every_s`` apart.
-    Without it, each run begins when it is ready.
+    Instead, ``ask_start_ms`` can give the start of each run once it is ready; it is called in a thread, and may block.
+    With neither, each run begins when it is ready.
     """
 
     directory: Path
@@ -87,15 +94,18 @@ class Target:
     generators: int = 1
     start_ms: int | None = None
     every_s: float | None = None
+    ask_start_ms: Callable[[], int] | None = None
 
     def starts_ms(self, plans: Sequence[Plan]) -> list[int | None]:
         """Return the start of each run. Raises InvalidInput if the schedule cannot be kept."""
         if not 1 <= self.generator <= self.generators:
             raise InvalidInput(f"there is no generator {self.generator} among {self.generators}", code="usage")
         if self.start_ms is None:
-            if self.generators > 1 or self.every_s is not None:
+            if (self.generators > 1 and self.ask_start_ms is None) or self.every_s is not None:
                 option = "--every" if self.every_s is not None else "--generator"
-                raise InvalidInput(f"{option} needs --start", hint="Give all generators the same time", code="usage")
+                raise InvalidInput(
+                    f"{option} needs --start with a time", hint="Give all generators the same", code="usage"
+                )
             return [None] * len(plans)
         if self.start_ms < 1000 * time.time():
             raise InvalidInput(f"the start {time_text(self.start_ms)} has passed", code="usage")
@@ -126,8 +136,6 @@ async def measure_load(
     await network.choose_nodes()
     async with network.connect() as client:
         settings = replace(settings, plan=await network.described(client, settings.plan))
-    for plan in settings.plans():
-        _require_valid_throughout(plan, genesis, target.generators)
     note = f"generator {target.generator} of {target.generators} loaded the network {genesis.name} as {network.member}"
     note += ", at real-time priority" if may_run_ahead() else ""
     load: dict[str, Any] = {"network": genesis.name, "genesis_hash": genesis.hash.hex(), "member": network.member}
@@ -151,21 +159,12 @@ async def measure_load(
     return results
 
 
-def _require_valid_throughout(plan: Plan, genesis: Genesis, generators: int) -> None:
-    """Transactions are signed in advance, and expire after the network's replay window."""
-    heights = valid_heights(genesis.parameters.replay_window)
+def _validity_s(plan: Plan, genesis: Genesis) -> float:
+    """Return the time for which a signed transaction is valid if blocks come as fast as they can."""
     interval_ms = block_ms(genesis.engine, genesis.parameters)
     if genesis.engine == "simplex":
         interval_ms = plan.parameters.get("block_interval_ms", genesis.parameters.block_interval_ms)
-    # An engine that rests makes at most a block for each transaction, and an empty one after it.
-    is_sparse = genesis.engine in RESTING and 2 * generators * sum(1 for _ in moments_of(plan)) <= heights
-    if 1000 * plan.seconds > heights * interval_ms and not is_sparse:
-        raise InvalidInput(
-            f"the transactions of a run of {plan.seconds:g} s could expire before they are sent",
-            why=f"they are signed in advance for {heights:,} blocks, and a block may take only {interval_ms} ms",
-            hint=f"Use more --runs of at most --seconds {heights * interval_ms / 1000:g}",
-            code="usage",
-        )
+    return valid_heights(genesis.parameters.replay_window) * interval_ms / 1000
 
 
 def _between_test_accounts(source: TradeSource) -> Script:
@@ -245,16 +244,31 @@ class _Network:
             setup = Setup(
                 ledger, self.member, random.Random(plan.seed), count, say, target.generator, target.generators
             )
-            async with signed_requests(plan.workload, script, setup, results.folder) as orders:
+            desk, validity_s = RequestDesk(plan.workload, script, setup), _validity_s(plan, client.genesis)
+            signed = sum(1 for _ in takewhile(lambda due_s: due_s < validity_s, moments_of(plan)))
+            ahead_s = max(_MIN_SIGNED_AHEAD_S, min(validity_s / 8, _MAX_SIGNED_AHEAD_S))
+            async with desk.orders(results.folder, signed=signed) as orders:
                 first_block = await _first_block(client)
-                run, opened_ms = await self._measure(plan, orders, count, start_ms, progress)
+                gc.collect()
+                if target.ask_start_ms is not None:
+                    start_ms = await trio.to_thread.run_sync(target.ask_start_ms, abandon_on_cancel=True)
+                if start_ms is not None:
+                    await _wait_for_start(start_ms, max(ahead_s, _CONNECT_AHEAD_S), progress)
+                run, opened_ms = await self._measure(plan, desk, orders, count, ahead_s, start_ms, progress)
                 # Before the workload's own clean-up, which may fail.
                 created = {"assets": setup.assets, "accounts": list(setup.accounts)}
                 results.add_run({**run.values(), "start_ms": opened_ms, "first_block": first_block, **created})
                 results.keep(rows_of(list(results.runs())))
 
     async def _measure(
-        self, plan: Plan, orders: Iterator[Order], count: int, start_ms: int | None, progress: Progress
+        self,
+        plan: Plan,
+        desk: RequestDesk,
+        orders: Iterator[Order],
+        count: int,
+        ahead_s: float,
+        start_ms: int | None,
+        progress: Progress,
     ) -> tuple[Run, int]:
         """Return the run, and the Unix time at which its window opened."""
         tally, series, cores = Tally(plan.warmup_s, plan.seconds, plan.limit_s), list[Any](), dict[str, float]()
@@ -271,19 +285,31 @@ class _Network:
                 slot_s=SLOT_S,
                 tries_again=plan.tries_again,
                 sleep_until=sleep_until,
+                signed_ahead_s=ahead_s,
+                remembered_s=_REMEMBERED_S,
             )
-            load.on_ended, load.on_lag = tally.add, tally.add_lag
-            await load.sign_ahead()
-            if start_ms is not None:
-                await _wait_for_start(start_ms, progress)
+            load.on_ended, load.on_lag, load.on_forgotten = tally.add, tally.add_lag, tally.add_forgotten
             async with self.connect() as client:
-                height = (await client.status()).final_height
+                desk.height = await client.final_height()
+            if start_ms is None:
+                await load.sign_ahead()
+            height = desk.height
+
+            async def note_first_height() -> None:
+                nonlocal height
+                with suppress(*UNREACHABLE):
+                    async with self.connect(self._nodes[0]) as client:
+                        await load.opened.wait()
+                        height = await client.final_height()
+
             progress.say(f"{count:,} transactions, {plan.arrivals}, for {plan.seconds:g} s")
             offset_s = time.time() - trio.current_time()
             async with trio.open_nursery() as others, trio.open_nursery() as nursery:
                 others.start_soon(measure_cores, {"generator": os.getpid()}, plan, load, cores)
                 nursery.start_soon(sample_series, load, plan, tally, series, progress)
                 nursery.start_soon(_require_opening, load)
+                nursery.start_soon(self._follow_height, desk, ahead_s / 4)
+                nursery.start_soon(note_first_height)
                 with ahead_of_others(), _without_collections():
                     await load.run(None if start_ms is None else start_ms / 1000 - offset_s)
                 nursery.cancel_scope.cancel()
@@ -291,9 +317,20 @@ class _Network:
         await self._find_late(load, plan.limit_s)
         faults = tally.faults()
         if expired := tally.rejected[Reason.EXPIRED.title]:
-            faults.append(f"{expired:,} transactions expired: the network made too many blocks after they were signed")
+            faults.append(f"{expired:,} transactions expired: they were not executed within the replay window")
         run = run_of(plan, load, tally, series, (), tuple(faults), blocks, 0, ())
         return replace(run, cores=cores), start_ms or round(1000 * (load.started_s + offset_s))
+
+    async def _follow_height(self, desk: RequestDesk, every_s: float) -> None:
+        """Ask the nodes that take the load, since outcomes tell no height while all transactions are refused."""
+        for node in cycle(self._nodes):
+            with suppress(*UNREACHABLE), trio.move_on_after(_ANSWER_WITHIN_S) as patience:
+                async with self.connect(node) as client:
+                    while True:
+                        desk.height = max(desk.height, await client.final_height())
+                        patience.deadline = trio.current_time() + every_s + _ANSWER_WITHIN_S
+                        await trio.sleep(every_s)
+            await trio.sleep(every_s)
 
     @asynccontextmanager
     async def _gateway(self, index: int) -> AsyncIterator[Session]:
@@ -324,14 +361,13 @@ async def _first_block(client: Client) -> str:
         return ""
 
 
-async def _wait_for_start(start_ms: int, progress: Progress) -> None:
-    gc.collect()
+async def _wait_for_start(start_ms: int, ahead_s: float, progress: Progress) -> None:
     left_s = start_ms / 1000 - time.time()
     if left_s < 0:
         what = f"this generator was ready {-left_s:.1f} s after the start {time_text(start_ms)}"
         raise P2PLedgerError(what, hint="Leave more time with --start and --every", code="start_missed")
     progress.say(f"waiting {left_s:.0f} s, until {time_text(start_ms)}")
-    await trio.sleep(max(0, left_s - _CONNECT_AHEAD_S))
+    await trio.sleep(max(0, left_s - ahead_s))
 
 
 async def _require_opening(load: Generator) -> None:

@@ -2,6 +2,10 @@
 
 Names and signers are resolved by the library, many requests at a time so that their reads share messages. Salts and
 keys are random, so no two generators or runs produce the same account, record or transaction.
+
+A transaction is valid until a height, and nobody knows the height of a later time: it depends on the load. So only the
+first requests are signed in advance. The others wait with blank signatures, and are signed as they leave the spool.
+So is one that has used up half of its validity by then.
 """
 
 from __future__ import annotations
@@ -11,7 +15,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator,
 from contextlib import asynccontextmanager, closing
 from itertools import islice
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -24,8 +28,9 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.codec import decode_own, encode, encode_own
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.hashing import TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.values import field_value
 from p2pledger.primitives.reasons import Reason
@@ -34,6 +39,9 @@ from p2pledger.primitives.schema.fields import Account
 _GROUP: Final = 1_024
 _TASKS: Final = 128
 _ENDED: Final = object()
+_BLANK: Final = bytes(64)
+_VALID_UNTIL, _SALT = 2, 3
+"""Positions in a transaction's body. The first byte of the salt is 1 if a signature is to be corrupted."""
 _MAX_NODE_LAG: Final = 100
 """Blocks by which a node may be behind the one that told the height, and still accept the transactions."""
 
@@ -55,30 +63,51 @@ class WorkloadLedger(Ledger):
         return self._keypairs
 
 
-@asynccontextmanager
-async def signed_requests(name: str, script: Script, setup: Setup, folder: Path) -> AsyncIterator[Spool]:
-    """Give ``setup.count`` signed orders, which wait in ``folder``. The workload is closed when the block ends."""
-    with user_code(name, script):
-        requests = script(setup)
-    try:
-        with closing(Spool(iter(()), 0, folder)) as spool:
-            await _Desk(name, script, setup).fill(spool, requests)
-            await spool.prepare(0, ahead=0)
-            yield spool
-    finally:
-        with user_code(name, script):
-            await requests.aclose()
+class RequestDesk:
+    """The requests of one run. While they are taken, the caller keeps ``height`` at the ledger's final height."""
 
-
-class _Desk:
     def __init__(self, name: str, script: Script, setup: Setup) -> None:
         assert isinstance(setup.ledger, WorkloadLedger)
         self._name, self._script, self._setup, self._ledger = name, script, setup, setup.ledger
         self._keys: dict[bytes, list[Keypair]] = {}
+        self._by_public_key: dict[bytes, Keypair] = {}
         self._member = b""
-        self._fee = self._valid_until = 0
+        self._fee = self.height = 0
+        self._valid_heights = valid_heights(setup.ledger.client.genesis.parameters.replay_window)
 
-    async def fill(self, spool: Spool, requests: AsyncGenerator[Request, None]) -> None:
+    @asynccontextmanager
+    async def orders(self, folder: Path, *, signed: int) -> AsyncIterator[Iterator[Order]]:
+        """Give ``setup.count`` orders, which wait in ``folder``. The first ``signed`` of them are signed in advance.
+
+        The workload is closed when the block ends.
+        """
+        with user_code(self._name, self._script):
+            requests = self._script(self._setup)
+        try:
+            with closing(Spool(iter(()), 0, folder)) as spool:
+                await self._fill(spool, requests, signed)
+                await spool.prepare(0, ahead=0)
+                yield map(self._valid, spool)
+        finally:
+            with user_code(self._name, self._script):
+                await requests.aclose()
+
+    def _valid(self, order: Order) -> Order:
+        """Return the order, signed now unless more than half of its validity is left."""
+        if order.valid_until > self.height + self._valid_heights // 2:
+            return order
+        values: Any = decode_own(order.data, what="transaction")
+        fields = list(values[0])
+        fields[_VALID_UNTIL] = valid_until = self.height + self._valid_heights
+        body = encode_own(fields)
+        identifier = tagged_hash(TRANSACTION_TAG, body)
+        message, keys = TRANSACTION_SIGN_TAG + identifier, self._by_public_key
+        data = encode_own([fields, [(key, keys[key].sign_transaction(message, body)) for key, _ in values[1]]])
+        if fields[_SALT][0]:  # The transaction ends with the scalar of a signature, lowest byte first.
+            data = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:]
+        return Order(NO_TRADE, identifier, valid_until, data, expected=order.expected)
+
+    async def _fill(self, spool: Spool, requests: AsyncGenerator[Request, None], signed: int) -> None:
         setup, client = self._setup, self._ledger.client
         for first in range(0, setup.count, _GROUP):
             group = await self._read(requests, range(first, min(first + _GROUP, setup.count)))
@@ -87,9 +116,10 @@ class _Desk:
                 self._fee = await client.least_fee()
                 self._member, _ = await self._ledger.signing((), payer=setup.member)
                 fees = f"; {setup.member} pays a fee of {self._fee:,} for each operation" if self._fee else ""
-                setup.say(f"signing {setup.count:,} transactions{fees}")
-            self._valid_until = await client.final_height() + valid_heights(client.genesis.parameters.replay_window)
-            spool.extend(await self._signed(group, first))
+                setup.say(f"preparing {setup.count:,} transactions{fees}")
+            self.height = await client.final_height()
+            drafts = enumerate(await self._drafts(group, first), first)
+            spool.extend([self._valid(draft) if number < signed else draft for number, draft in drafts])
 
     async def _read(self, requests: AsyncGenerator[Request, None], numbers: range) -> list[Request]:
         group = []
@@ -104,7 +134,7 @@ class _Desk:
                 group.append(request)
         return group
 
-    async def _signed(self, group: Sequence[Request], first: int) -> list[Order]:
+    async def _drafts(self, group: Sequence[Request], first: int) -> list[Order]:
         orders, failures = dict[int, Order](), dict[int, P2PLedgerError]()
 
         async def work(waiting: Iterator[tuple[int, Request]]) -> None:
@@ -112,7 +142,7 @@ class _Desk:
                 if failures:
                     break
                 try:
-                    orders[number] = await self._sign(request)
+                    orders[number] = await self._draft(request)
                 except P2PLedgerError as error:
                     failures[number] = error
                 except (TypeError, ValueError, OverflowError, AttributeError) as error:  # A value of the wrong type.
@@ -130,7 +160,8 @@ class _Desk:
             raise failure
         return [orders[number] for number in sorted(orders)]
 
-    async def _sign(self, request: Request) -> Order:
+    async def _draft(self, request: Request) -> Order:
+        """Return an order that has blank signatures and no validity."""
         operations: list[Operation] = []
         for each in request.operations:
             operations += [each] if isinstance(each, Operation) else await self._ledger.operations([each])
@@ -141,12 +172,12 @@ class _Desk:
             accounts = [self._member, *accounts]
         keypairs = [key for account in accounts for key in self._keys.get(account) or await self._keys_of(account)]
         network_id, fee = self._ledger.client.genesis.network_id, self._fee * len(operations)
-        transaction = Transaction(network_id, self._valid_until, os.urandom(16), accounts[0], tuple(operations), fee)
-        data, expected = transaction.sign({key.public_key: key for key in keypairs}.values()), Reason(request.expect)
+        salt, last_height = bytes([bool(request.bad_signature)]) + os.urandom(15), 2**64 - 1
+        transaction = Transaction(network_id, last_height, salt, accounts[0], tuple(operations), fee)
+        data = transaction.signed({key.public_key: _BLANK for key in keypairs})
         groups_of([data])  # It refuses a transaction that fits no message.
-        if request.bad_signature:  # The transaction ends with the scalar of a signature, lowest byte first.
-            data, expected = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:], expected or Reason.BAD_SIGNATURE
-        return Order(NO_TRADE, transaction.id, self._valid_until, data, expected=int(expected))
+        expected = Reason(request.expect) or (Reason.BAD_SIGNATURE if request.bad_signature else Reason.OK)
+        return Order(NO_TRADE, b"", 0, data, expected=int(expected))
 
     async def _signers(self, request: Request, operations: Sequence[Operation]) -> Sequence[bytes]:
         if request.signed_by:
@@ -172,4 +203,5 @@ class _Desk:
             ledger = self._ledger
             keypairs = await keys_for(ledger.client, [account], ledger.keypairs, await ledger.names())
         self._keys[account] = keypairs
+        self._by_public_key |= {key.public_key: key for key in keypairs}
         return keypairs

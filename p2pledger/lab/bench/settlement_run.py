@@ -49,7 +49,7 @@ from p2pledger.lab.bench.priority import ahead_of_others
 from p2pledger.lab.bench.program_desk import ProgramDesk
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.bench.propagation import BlockTimes, block_times
-from p2pledger.lab.bench.request_desk import WorkloadLedger, signed_requests
+from p2pledger.lab.bench.request_desk import RequestDesk, WorkloadLedger
 from p2pledger.lab.bench.stages import Breakdown, Recorder, RecordingSession, find_journeys, read_breakdown
 from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.bench.through.calls import Calls
@@ -382,7 +382,8 @@ async def _run_on(
             member, keypairs = DEPOSITORIES[0], cluster.consortium.member_keys.values()
             ledger = WorkloadLedger(await cluster.client(member), keypairs)
             setup = Setup(ledger, member, random.Random(plan.seed), count, progress.say)
-            scripted = await stack.enter_async_context(signed_requests(plan.workload, script, setup, cluster.directory))
+            requests = RequestDesk(plan.workload, script, setup)
+            scripted = await stack.enter_async_context(requests.orders(cluster.directory, signed=count))
         async with cluster.connect() as client:
             height = (await client.status()).final_height
         valid_until = height + cluster.genesis.parameters.replay_window * 9 // 10
@@ -750,7 +751,7 @@ def run_of(
     """Return the figures of a generator that has ended. Orders that are still in flight count as over the limit."""
     latencies, committed = tally.latencies, len(tally.latencies)
     missing = [flight for flight in load.flights.values() if flight.due_s >= plan.warmup_s]
-    latencies.add_missing(len(missing))
+    latencies.add_missing(len(missing) + tally.forgotten)
     timed_out = sum(flight.is_given_up for flight in missing)
     submitted, window_s = len(latencies) + tally.rejected.total(), plan.seconds - plan.warmup_s
     order_bytes = tally.order_bytes + sum(len(flight.order.data) for flight in load.flights.values())
@@ -760,7 +761,7 @@ def run_of(
         submitted=submitted,
         committed=committed,
         rejected=dict(tally.rejected),
-        timed_out=timed_out,
+        timed_out=timed_out + tally.forgotten,
         unfinished=len(missing) - timed_out,
         latencies=latencies,
         lag_p99_ms=(tally.lags.limit_us if lag_us is None else lag_us) / 1000,

@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Final
 
 from p2pledger.lab.bench.histogram import Histogram
-from p2pledger.lab.load.generator import Ended
+from p2pledger.lab.load.generator import Ended, Flight
 from p2pledger.primitives.reasons import Reason
 
 _RECENT: Final = 500
@@ -38,6 +38,8 @@ class Tally:
         self.medians_ms: list[tuple[float, float]] = []
         """Samples of the median of ``recent_s``, with their times."""
         self.ended = self.committed = self.order_bytes = 0
+        self.forgotten = 0
+        """Orders after the warm-up that timed out, and that the generator no longer holds."""
         self.committed_in_window = 0
         """Whenever they fell due: a backlog of the warm-up counts for nobody."""
         self.on_wait: Callable[[float, float], None] | None = None
@@ -96,6 +98,10 @@ class Tally:
         if self.on_wait is not None:
             for due_s in moments:
                 self.on_wait(due_s, ended_s)
+
+    def add_forgotten(self, flight: Flight) -> None:
+        self.order_bytes += len(flight.order.data)
+        self.forgotten += flight.due_s >= self._warmup_s
 
     def faults(self) -> list[str]:
         return [f"{count:,} transactions of {what}" for what, count in self.surprises.items()]

@@ -29,6 +29,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from heapq import heappop, heappush
 from itertools import repeat, takewhile
+from math import inf
 from operator import attrgetter
 from struct import iter_unpack
 from time import perf_counter
@@ -222,7 +223,8 @@ class Generator:
     ``moments``: seconds after the opening of the window, ascending, one for each order; without ``count`` they are
     read at once. ``slot_s``: what fell due within it travels in one message; it may be changed at any time.
     ``tries_again``: whether what a node is too busy for, or a block too full, is sent again. ``sleep_until``: how it
-    waits for the next moment.
+    waits for the next moment. An order is taken from ``orders`` at most ``signed_ahead_s`` before it is due. One that
+    was given up is forgotten after ``remembered_s`` more seconds, and passed to ``on_forgotten``.
     """
 
     def __init__(
@@ -239,6 +241,8 @@ class Generator:
         tries_again: bool = True,
         sleep_until: SleepUntil = trio.sleep_until,
         count: int | None = None,
+        signed_ahead_s: float = inf,
+        remembered_s: float = inf,
     ) -> None:
         if count is None:
             moments = list(moments)
@@ -248,7 +252,8 @@ class Generator:
         self._nodes = nodes
         self._patience_s = patience_s
         self.slot_s = slot_s
-        self._signed_ahead = signed_ahead
+        self._signed_ahead, self._signed_ahead_s = signed_ahead, signed_ahead_s
+        self._remembered_s = remembered_s
         self._tries_again = tries_again
         self._sleep_until = sleep_until
         self.count = count
@@ -260,6 +265,7 @@ class Generator:
         self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
         self.on_ended: Callable[[Ended], None] = lambda ended: None
         """Told of each order once, in groups: the generator shares its processors with the nodes that it measures."""
+        self.on_forgotten: Callable[[Flight], None] = lambda flight: None
         self.on_lag: Callable[[float], None] = lambda lag_s: None
         """Called for each message, with the seconds by which its first order left late."""
         self.started_s = 0.0
@@ -272,6 +278,7 @@ class Generator:
         self.all_ended = trio.Event()
         self._closing = False
         self._begin_records()
+        self._next_due_s = next(self._moments, inf)
 
     def _begin_records(self) -> None:
         """For ``Load``."""
@@ -280,14 +287,19 @@ class Generator:
 
     async def sign_ahead(self) -> None:
         """Signs the first orders, so that signing does not compete with the ledger while it is measured."""
-        while self._signed < min(self.count, self._signed_ahead):
-            self._sign(100)
+        while self._signed < self._signed_ahead and self._sign(100, self._signed_ahead_s):
             await trio.lowlevel.checkpoint()
 
-    def _sign(self, count: int) -> list[Flight]:
-        numbers = range(self._signed, min(self.count, self._signed + count))
-        flights = list(map(Flight, numbers, self._source, self._moments))
-        assert len(flights) == len(numbers), "there are fewer orders or moments than were announced"
+    def _sign(self, count: int, until_s: float) -> list[Flight]:
+        """Take at most ``count`` orders that are due by ``until_s``."""
+        moments, count = list[float](), min(count, self.count - self._signed)
+        while len(moments) < count and self._next_due_s <= until_s:
+            moments.append(self._next_due_s)
+            self._next_due_s = next(self._moments, inf)
+        numbers = range(self._signed, self._signed + len(moments))
+        flights = list(map(Flight, numbers, self._source, moments))
+        assert len(flights) == len(numbers), "there are fewer orders than were announced"
+        assert inf not in moments, "there are fewer moments than were announced"
         self._waiting += flights
         self._signed = numbers.stop
         return flights
@@ -296,11 +308,12 @@ class Generator:
         ahead = max(self._signed_ahead, _MIN_SIGNED_AHEAD)
         step = 1
         while self._signed < self.count:
+            until_s = trio.current_time() - self.started_s + self._signed_ahead_s
             if (lacking := ahead - len(self._waiting)) > 0:
                 began_s = perf_counter()
-                signed = len(self._sign(min(step, lacking)))
+                signed = len(self._sign(min(step, lacking), until_s))
                 step = max(1, min(2 * step, int(signed * _SIGNING_SLICE_S / max(perf_counter() - began_s, 1e-6))))
-            await trio.sleep(0 if len(self._waiting) < ahead else _SIGNING_PAUSE_S)
+            await trio.sleep(0 if len(self._waiting) < ahead and self._next_due_s <= until_s else _SIGNING_PAUSE_S)
 
     # --- the window -------------------------------------------------------------------------------------------------
 
@@ -313,10 +326,10 @@ class Generator:
             for gateway in self.gateways:
                 await nursery.start(self._run_gateway, gateway)
             self.started_s = trio.current_time() + _LEAD_S if start_s is None else start_s
+            nursery.start_soon(self._sign_the_rest)
             if start_s is not None:
                 await trio.sleep_until(start_s - _LEAD_S)
             self.opened.set()
-            nursery.start_soon(self._sign_the_rest)
             nursery.start_soon(self._give_up)
             await self._send_what_is_due()
             await self.all_ended.wait()
@@ -351,7 +364,7 @@ class Generator:
 
     async def _give_up(self) -> None:
         """Clients stop waiting; the connection stays, so a late outcome is still heard."""
-        oldest = 0
+        oldest = forgotten = 0
         while True:
             await trio.sleep(0.25)
             overdue_s, overdue = trio.current_time() - self.started_s - self._patience_s, []
@@ -364,6 +377,19 @@ class Generator:
                 oldest += 1
             self._note_state(overdue, State.GIVEN_UP)
             self._count_ended(len(overdue))
+            while forgotten < oldest:
+                if (flight := self.flights.get(forgotten)) is not None:
+                    if flight.due_s >= overdue_s - self._remembered_s:
+                        break
+                    self._forget(flight)
+                forgotten += 1
+
+    def _forget(self, flight: Flight) -> None:
+        del self.flights[flight.number]
+        self._by_id.pop(flight.order.id, None)
+        if flight.window is not None:
+            flight.window.leave(1)
+        self.on_forgotten(flight)
 
     def _note_state(self, numbers: Sequence[int], state: State) -> None:
         """For ``Load``."""
@@ -555,8 +581,8 @@ class Load(Generator):
         self.on_final: Callable[[Order, int], None] = lambda order, code: None
         """Called once for each trade that is final on the ledger, with its code."""
 
-    def _sign(self, count: int) -> list[Flight]:
-        flights = super()._sign(count)
+    def _sign(self, count: int, until_s: float) -> list[Flight]:
+        flights = super()._sign(count, until_s)
         for flight in flights:
             self.number_of[flight.order.id] = flight.number
             self.orders.append(flight.order)

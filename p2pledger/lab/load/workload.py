@@ -7,8 +7,8 @@
             source, target = setup.rng.sample(accounts, 2)
             yield Request.of("transfer", source=source, target=target, asset=money, amount="0.01")
 
-The function is called once for each run. All its requests are read and signed before the measurement begins, so none
-can depend on the outcome of another. A ``finally`` clause runs after the measurement.
+The function is called once for each run. All its requests are read before the measurement begins, so none can
+depend on the outcome of another. A ``finally`` clause runs after the measurement.
 """
 
 from __future__ import annotations

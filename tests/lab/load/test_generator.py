@@ -352,3 +352,25 @@ async def test_one_busy_answer_long_ago_drops_no_order_of_a_later_outage(autojum
         return load.result().committed
 
     assert [await committed(False), await committed(True)] == [90, 90]
+
+
+async def test_a_long_run_holds_only_the_orders_near_their_time(autojump_clock: trio.testing.MockClock) -> None:
+    """None of them is ever final, as under overload."""
+    ledger, early_s, held, forgotten = FakeLedger(lambda ledger, data: (0, None)), [], [], []
+    start_s = trio.current_time() + 5
+
+    def taken() -> Iterator[Order]:
+        for number, order in enumerate(orders(200)):
+            early_s.append(start_s + number / 10 - trio.current_time())
+            held.append(len(load.flights))
+            yield order
+
+    load = Generator(
+        taken(), moments=[number / 10 for number in range(200)], nodes=1, gateways=1, connect=ledger.connect,
+        patience_s=1, signed_ahead_s=2, remembered_s=3,
+    )  # fmt: skip
+    load.on_forgotten = lambda flight: forgotten.append(flight.number)
+    await load.run(start_s)
+    assert 1.9 < min(early_s) <= max(early_s) < 2.001
+    assert 40 <= max(held) <= 44
+    assert [*forgotten, *load.flights] == list(range(200))
