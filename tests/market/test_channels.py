@@ -10,6 +10,7 @@ from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.features.channels.rules import MAX_CHANNELS
 from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.overview import views
+from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode_own, encode
 from p2pledger.primitives.market.channels import AppendEntry, CloseChannel, OpenChannel
@@ -149,3 +150,15 @@ def test_new_members_cannot_read_an_earlier_channel_of_the_same_name(world):
     before = world.version
     world.do([CloseChannel(ALICE, "store"), OpenChannel(ALICE, "store", (DAVE,))], "alice")
     assert log_head(before, ALICE + b"store", reader(world, "dave")) is None
+
+
+def test_a_payment_does_not_show_its_entry_to_the_payee_or_the_issuer(world):
+    close(world)
+    payment = Transfer(BOB, DAVE, CASH, 5)
+
+    def readers_of(*operations):
+        data = world.signed(list(operations), "bob")
+        return {who for who in ("alice", "bob", "dave", "icbc") if concerns(reader(world, who), data)}
+
+    assert readers_of(payment) == {"bob", "dave", "icbc"}
+    assert readers_of(payment, entry()) == {"alice", "bob"}

@@ -10,12 +10,13 @@ from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.settlement.fees import reveals_fees
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, Operation, Record
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, needs its secret, or may read some operation of it and all its fees."""
+    """Whether one has signed a transaction, needs its secret, or may read an operation, all fees and the entry."""
     if reader.reads_all:
         return True
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
@@ -26,6 +27,9 @@ def concerns(reader: Reader, data: bytes) -> bool:
     if all(locks) or any(row and not row.preimage for row in locks):
         return True
     if any(reveals_fees(reader, operation) for operation in signed.transaction.operations):
+        return False
+    entries = [each for each in signed.transaction.operations if isinstance(each, AppendEntry)]
+    if not all(reader.may_read_any((each.by, each.owner)) for each in entries):  # A payment must not disclose them.
         return False
     return any(
         reader.may_read_any(accounts, asset)
