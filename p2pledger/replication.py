@@ -63,7 +63,7 @@ def replicate(
 
     The block begins when the replica has caught up, within ``timeout_s``. ``by`` is the author of its entries; without
     one it only follows. ``directory`` keeps a snapshot, written every ``save_every_s``. ``start_from`` is the export of
-    another replica, used if it is newer. After every ``checkpoint_every`` commands the replica publishes a digest of
+    another replica, used if it is newer. After every ``checkpoint_every`` entries the replica publishes a digest of
     its state. It stops if more than half of the ``witnesses`` agree on another; by default the owner and the writers.
 
     A replica that stops cancels the block, which then raises ReplicaStopped, or InvalidInput ``unknown_channel`` or

@@ -77,7 +77,7 @@ def fingerprint_of(data: bytes, transfers: Sequence[Transfer]) -> bytes:
 
 
 class ReplicaState:
-    """``identity`` names the network and the channel. A digest is taken after every ``checkpoint_every`` commands."""
+    """``identity`` names the network and the channel. A digest is taken every ``checkpoint_every`` positions."""
 
     def __init__(self, machine: StateMachine, identity: bytes, checkpoint_every: int) -> None:
         self._machine, self._identity, self._checkpoint_every = machine, identity, checkpoint_every
@@ -86,7 +86,8 @@ class ReplicaState:
         """False after a fault or a divergence: such a state must never be saved."""
         self.checkpoints: deque[Checkpoint] = deque(maxlen=_MAX_CHECKPOINTS)
         self.disagreements: deque[Disagreement] = deque(maxlen=_MAX_DISAGREEMENTS)
-        self._commands = 0
+        self._last_applied = 0
+        """The position of the last entry that reached the machine."""
         self._results: dict[bytes, dict[bytes, Result]] = {}
         """By author and header, the oldest first."""
 
@@ -111,8 +112,9 @@ class ReplicaState:
             results.setdefault(entry.header, result)
             if len(results) > KEYS_OF_AUTHOR:
                 del results[next(iter(results))]
-        self._commands += 1
-        if self._commands % self._checkpoint_every == 0:
+        # The ledger confirms positions. A count of commands could be false in a snapshot, and shift all checkpoints.
+        before, self._last_applied = self._last_applied, entry.position
+        if before // self._checkpoint_every != entry.position // self._checkpoint_every:
             self.checkpoints.append(Checkpoint(entry.position, sha256(encode(self._replicated())).digest()))
         return result
 
@@ -156,7 +158,7 @@ class ReplicaState:
         results = [
             (author, *((header, *each) for header, each in own.items())) for author, own in self._results.items()
         ]
-        return astuple(self.cursor), self._commands, results, self._call("snapshot")
+        return astuple(self.cursor), self._last_applied, results, self._call("snapshot")
 
     def export(self) -> bytes:
         checkpoints = [(each.position, each.digest, [*each.published.items()]) for each in self.checkpoints]
@@ -168,7 +170,7 @@ class ReplicaState:
         return int(self._opened(exported)[1][0][1])
 
     def restore(self, exported: bytes) -> None:
-        checkpoints, (cursor, self._commands, results, snapshot) = self._opened(exported)
+        checkpoints, (cursor, self._last_applied, results, snapshot) = self._opened(exported)
         self.cursor = Cursor(*cursor)
         self._results = {author: {header: Result(*each) for header, *each in own} for author, *own in results}
         self.checkpoints.extend(Checkpoint(position, digest, dict(pairs)) for position, digest, pairs in checkpoints)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.client.replica.entries import Cursor, Entry, MachineFailed
-from p2pledger.client.replica.state import COMMAND_ONCE, DIGEST, KEYS_OF_AUTHOR, ReplicaState
+from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
+from p2pledger.client.replica.state import BARRIER, COMMAND_ONCE, DIGEST, KEYS_OF_AUTHOR, ReplicaState
 from tests.client.replica.journal import Journal
 
 ALICE, BOB = b"a" * 32, b"b" * 32
@@ -45,3 +45,15 @@ def test_a_result_must_be_bytes(method):
     with pytest.raises(MachineFailed, match=f"{method} failed at position 1: TypeError: it returned str"):
         advance(state, ALICE, b"")
     assert not state.is_sound
+
+
+def test_a_false_snapshot_cannot_move_the_checkpoints_out_of_comparison():
+    honest, source, restored = (ReplicaState(Journal(), b"channel", 10) for _ in range(3))
+    advance(honest, ALICE, BARRIER)
+    advance(source, ALICE, b"", b"invented")
+    restored.restore(source.export())
+    for state in (honest, restored):
+        for _ in range(15):
+            advance(state, ALICE, b"")
+    with pytest.raises(Diverged):
+        advance(restored, ALICE, DIGEST, honest.checkpoints[-1].announcement)
