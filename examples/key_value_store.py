@@ -16,7 +16,7 @@ class Store:
 
     def apply(self, entry: Entry) -> bytes:
         try:
-            command = json.loads(entry.data)
+            command = json.loads(entry.data.decode())
         except (ValueError, RecursionError):  # An exception would stop every replica.
             command = None
         match command:

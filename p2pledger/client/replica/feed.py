@@ -15,6 +15,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
+from math import inf
 from tempfile import SpooledTemporaryFile
 from typing import Final, NoReturn
 
@@ -23,6 +24,7 @@ import trio
 from p2pledger.client.api.client import Client, Place, TimedOut
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
+from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.rpc.queries import failure_of, reply_of
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
@@ -35,6 +37,8 @@ from p2pledger.primitives.responses.queries import LogAnswer
 
 PATIENCE_S: Final = 4.0
 """The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
+MAX_LAG_S: Final = MAX_AGE_MS / 1_000 + 1
+"""A current node that is behind the feed for longer has gone back, as after the restore of a cluster."""
 _MAX_DOUBLINGS: Final = 5
 _PAUSE_S: Final = 0.02
 _ATTEMPTS: Final = 10
@@ -48,11 +52,12 @@ _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_e
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Verified entries, each with the cursor after it. ``is_last``: the feed knows of no further ones."""
+    """Verified entries, each with the cursor after it. ``is_last``: there are no further ones up to ``height``."""
 
     entries: list[tuple[Entry, Cursor]]
     writers: tuple[bytes, ...]
     is_last: bool
+    height: int
 
 
 class Feed:
@@ -71,6 +76,8 @@ class Feed:
         """The verified records between the cursor and the row, each after its length."""
         self._session: tuple[Place, Client] | None = None
         self._is_fetching = False
+        self._behind_since = inf
+        """When the feed first found a current node behind it, in this round over the nodes."""
         self.trouble = ""
         """Why the last node was left."""
 
@@ -87,7 +94,7 @@ class Feed:
             record = self._backlog.read(int.from_bytes(self._backlog.read(4)))
             entries.append(self._cursor.after(record, self._row.opened_height))
             self._cursor = entries[-1][1]
-        return Page(entries, self._row.writers, self._cursor.position == self._row.count)
+        return Page(entries, self._row.writers, self._cursor.position == self._row.count, self._height)
 
     async def watch(self) -> NoReturn:
         """Ask the other nodes in turn for a certified height, and leave a node that does not reach it in time."""
@@ -126,6 +133,7 @@ class Feed:
     async def _fetch_from_any(self) -> None:
         for attempt in count():
             growth, failures = 2 ** min(attempt, _MAX_DOUBLINGS), dict[Place, P2PLedgerError]()
+            self._behind_since = inf
             while place := self._next_place(failures):
                 try:
                     await self._fetch(await self._session_at(place, PATIENCE_S * growth), PATIENCE_S * growth)
@@ -185,17 +193,19 @@ class Feed:
 
     async def _fetch(self, node: Client, within_s: float) -> None:
         """Fill the backlog up to the node's newest certified row. An error leaves the feed where it was."""
-        cursor, place = self._cursor, self._next
-        for _ in range(_ATTEMPTS):
+        cursor, place, min_height = self._cursor, self._next, self._height
+        while True:
             answer, is_current = await self._ask(node, place, within_s)
             height, row = await self._certified_row(node, answer)
-            if not is_current and row.count <= cursor.position:
+            if not is_current and (row.count <= cursor.position or height < min_height):
                 raise P2PLedgerError(f"node {node.node.name} is not current", code="stale")
-            if height >= self._height:
+            if height >= min_height:
                 break
+            self.trouble = f"node {node.node.name} is behind height {min_height:,}"
+            self._behind_since = min(self._behind_since, trio.current_time())
+            if trio.current_time() - self._behind_since > MAX_LAG_S:  # The hash shows whether entries were undone.
+                place, min_height = (cursor.height, cursor.skip), 0
             await trio.sleep(_PAUSE_S)
-        else:
-            raise P2PLedgerError(f"node {node.node.name} is behind height {self._height:,}", code="node_behind")
         self._backlog.seek(0)
         self._backlog.truncate()
         position, running_hash, is_pruned = cursor.position, cursor.running_hash, False

@@ -93,6 +93,8 @@ class Replica(Generic[MachineT]):
         self._feed: Feed = link.feed(state.cursor)
         self._failure: Exception | None = None
         self._has_caught_up = False
+        self._height = 0
+        """The state reflects all entries up to this height."""
         self._is_confirmed = False
         """The ledger has confirmed the cursor, so a state from ``start_from`` may replace the saved one."""
         self._advanced = anyio.Event()
@@ -189,6 +191,13 @@ class Replica(Generic[MachineT]):
             outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
             if waiter.result is None:
                 outcome.check()
+                if transfers and header[:1] == COMMAND_ONCE and outcome.height <= self._height:  # From the outbox.
+                    raise InvalidInput(
+                        f"this idempotency key was used for a payment at height {outcome.height:,}",
+                        why="its result is no longer remembered, or the channel was closed and opened again",
+                        hint="Give each entry its own idempotency key",
+                        code="name_reused",
+                    )
                 await waiter.done.wait()
         finally:
             waiters.remove(waiter)
@@ -217,6 +226,8 @@ class Replica(Generic[MachineT]):
                     waiter.result = waiter.result or result
                     waiter.done.set()
             self._has_caught_up = page.is_last
+            if page.is_last:
+                self._height = page.height
             self._advanced.set()
             self._advanced = anyio.Event()
             if not page.is_last:

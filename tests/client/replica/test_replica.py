@@ -7,6 +7,7 @@ import trio
 
 import p2pledger
 from p2pledger import Refused, Transfer, aio, asset_id, sync
+from p2pledger.client.replica import feed
 from p2pledger.client.replica.replica import SNAPSHOT_FILE
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.replication import (
@@ -121,6 +122,19 @@ async def test_an_entry_and_its_payment_settle_together(ledger, channel):
     assert (await ledger.holdings("broker-2"))[CASH] == before - 3
 
 
+async def test_a_paid_key_of_an_earlier_channel_is_refused_at_once(ledger, channel):
+    async def buy():
+        async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
+            await replica.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 1), timeout_s=5)
+
+    await buy()
+    (await ledger.market.close_channel(**channel)).check()
+    (await ledger.market.open_channel(**channel, writers=WRITERS)).check()
+    with pytest.raises(InvalidInput) as raised:
+        await buy()
+    assert raised.value.code == "name_reused"
+
+
 async def test_a_read_sees_every_earlier_write_and_concurrent_reads_share_an_entry(ledger, channel):
     async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
         for number in range(1, 4):
@@ -223,7 +237,7 @@ async def test_only_the_replica_that_differs_from_the_majority_stops(ledger, cha
         assert await other.submit(b"c") == b"3"
         assert other.disagreements == (Disagreement(2, await account_id(ledger, "broker-3")),)
     async with replicate(ledger, Skewed(), **options, witnesses=()) as alone:
-        assert len(alone.disagreements) == 3
+        assert sum(each.position == 2 for each in alone.disagreements) == 3
 
 
 async def test_a_closed_channel_stops_its_replicas_even_if_it_is_opened_again(ledger, channel, tmp_path):
@@ -244,6 +258,28 @@ async def test_a_closed_channel_stops_its_replicas_even_if_it_is_opened_again(le
         async with replicate(ledger, Journal(), **channel, directory=tmp_path / "new", start_from=exported):
             pass
     assert not (tmp_path / "new" / SNAPSHOT_FILE).exists()
+
+
+@pytest.mark.slow
+async def test_a_restore_stops_only_the_replicas_whose_entries_it_undoes(tmp_path, monkeypatch):
+    monkeypatch.setattr(feed, "MAX_LAG_S", -1.0)
+    kept, undone = ({"owner": "broker-1", "channel": name} for name in ("kept", "undone"))
+    async with p2pledger.Cluster(1, processes=False, opening=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        for names in (kept, undone):
+            (await ledger.market.open_channel(**names)).check()
+        before = await cluster.snapshot("before")
+        for _ in range(20):  # The network does not reach this height again during the test.
+            await ledger.market.open_channel(**kept)
+        async with replicate(ledger, Journal(), **undone, by="broker-1", directory=tmp_path) as replica:
+            await replica.submit(b"lost")
+        async with replicate(ledger, Journal(), **kept, by="broker-1") as replica:
+            await cluster.restore(before)
+            assert await replica.submit(b"new", timeout_s=15) == b"1"
+        with pytest.raises(ReplicaStopped) as raised:
+            async with replicate(ledger, Journal(), **undone, directory=tmp_path, timeout_s=15):
+                pass
+    assert raised.value.code == "other_history"
 
 
 @pytest.mark.parametrize(
