@@ -86,6 +86,9 @@ class Addition:
                 if self.name not in nodes.added:
                     await self._admit(roles)
                     await self._enter()
+                elif self.roles:
+                    async with self._voters() as (ledger, _):
+                        self._check_roles(await _roles_of(ledger.client, self.name) or ())
                 await self._start()
                 if not self.is_observer:
                     await self._seat()
@@ -117,6 +120,11 @@ class Addition:
         if nodes.faults.groups:
             hint = "First: p2pledger cluster fault heal"
             raise InvalidInput("no node can be added during a partition", hint=hint, code="partitioned")
+
+    def _check_roles(self, present: Sequence[str]) -> None:
+        if not set(self.roles) <= set(present):
+            what = f"{self.name} is a member already, with the roles {', '.join(present) or 'none'}"
+            raise InvalidInput(what, hint="Leave out the roles", code="usage")
 
     @asynccontextmanager
     async def _voters(self) -> AsyncIterator[tuple[Ledger, Voters]]:
@@ -152,9 +160,8 @@ class Addition:
                         member_key, key_file = self._new_key("member"), key_path(directory / "keys", name)
                         KeyFile(name, member_key).save(key_file)
                     changes.insert(0, AdmitMember(name, member_key.public_key, roles))
-                elif self.roles and not {role.name.lower() for role in roles} <= set(present):
-                    what = f"{name} is a member already, with the roles {', '.join(present) or 'none'}"
-                    raise InvalidInput(what, hint="Leave out the roles", code="usage")
+                else:
+                    self._check_roles(present)
                 if not is_known:
                     spare.mkdir(mode=0o700, parents=True, exist_ok=True)
                     write_keypair(spare, node_key)
@@ -168,6 +175,7 @@ class Addition:
                     raise _refused(f"the ledger refuses to admit {name}", refusal) from None
             if proposal:
                 await voters.enact(proposal)
+            self._check_roles(await _roles_of(client, name) or ())  # An earlier call may have proposed others.
             await _fund(ledger, account_named(voters.proposer), account_named(name))
 
     def _new_key(self, purpose: str) -> Keypair:

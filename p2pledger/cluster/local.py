@@ -394,7 +394,8 @@ class Cluster:
     async def restart(self, name: str) -> str:
         """Restart a node, and wait until it has caught up.
 
-        Without a quorum it returns as soon as the node runs, with a sentence that names the missing nodes.
+        Without a quorum it returns as soon as the node runs, with a sentence that names the missing nodes. It does not
+        wait for a founder that was voted out either.
         """
         async with self._nodes.changing:
             node = self.node(name)

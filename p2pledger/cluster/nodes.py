@@ -48,7 +48,7 @@ __all__ = ["HOST", "Nodes"]
 HOST: Final = "127.0.0.1"
 _LOOK_EVERY_S: Final = 0.2
 _OBSERVER_PATIENCE_S: Final = 5.0
-"""How long a start waits for nodes without a seat, once the validators are ready. One that was voted out never is."""
+"""How long a start waits for nodes without a seat, once the validators are ready."""
 _NODES_PER_CORE: Final = 8
 """Starting is bound by the processor, so more nodes than this get more time in proportion."""
 
@@ -244,8 +244,10 @@ class Nodes:
         await node.spawn(skew_ms=self.ahead_ms, keeps_port=bool(node.port and self.external()))
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
-        """Why it cannot get ready, whatever it does; empty if it can. External validators count as running."""
+        """Return why nobody should wait for a node to get ready, or nothing. External validators count as running."""
         validators, strangers = validators or self.validators(), self.faults.strangers_of(node.name)
+        if validators.signer_of(node.key) is None and node.name not in self.added:  # Added nodes are readers.
+            return f"{node.name} was voted out: it runs, but gets blocks only if the network admits it as a reader"
         own, absent = {other.key: other for other in self}, {}
         for seat in validators.members:
             other = own.get(seat.key)

@@ -11,6 +11,7 @@ import p2pledger
 from p2pledger import Cluster
 from p2pledger.cluster.readers import decision
 from p2pledger.cluster.snapshots import restore_at_rest
+from p2pledger.cluster.voting import Voters
 from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.server.disk_usage import usage_of
 from p2pledger.oversight.verification.stores import audit_directory
@@ -206,3 +207,29 @@ async def test_a_founder_that_was_voted_out_holds_up_nothing(tmp_path):
     async with small(2, directory=tmp_path) as cluster:
         assert roles(cluster) == {"CCDC": VOTING, "CSDC": ("observer", "starting", None)}
         await pay(cluster, 1)
+
+
+async def test_a_founder_that_missed_being_voted_out_holds_up_nothing():
+    async with small(4) as cluster:
+        await cluster.kill("CCDC")
+        voters = Voters(await cluster.ledger(), "CSDC")
+        await voters.enact(await voters.propose("A test", [UnseatValidator("CCDC")]))
+        while (await pay(cluster, 1)).height < 6 * SHORT_EPOCHS["epoch_blocks"]:
+            pass
+        with trio.fail_after(40):  # Less than the limits of a start and of an advance.
+            assert "CCDC was voted out" in await cluster.restart("CCDC")
+            await cluster.fast_forward("1h")
+            opened = await cluster.snapshot()
+            await pay(cluster, 1)
+            await cluster.restore(opened)
+            await pay(cluster, 1)
+        assert roles(cluster)["CCDC"] == ("observer", "starting", None)
+
+
+async def test_roles_are_not_ignored_when_an_addition_is_repeated():
+    async with small() as cluster:
+        for _ in range(2):
+            await cluster.add("Alpha", observer=True, roles=["auditor"])
+        with pytest.raises(InvalidInput, match="Alpha is a member already, with the roles auditor"):
+            await cluster.add("Alpha", roles=["bank"])
+        assert roles(cluster)["Alpha"] == OBSERVING
