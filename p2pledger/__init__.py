@@ -16,17 +16,22 @@ if TYPE_CHECKING:
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.client.api.bulk import PartlyDone
     from p2pledger.client.api.client import Client, Outcome, Refused
+    from p2pledger.client.api.deliveries import NotFinalInTime, WentBack
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.events import Changed, Event, Moved
     from p2pledger.client.api.executions import Execution
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.client.api.posted import PostedDraft
+    from p2pledger.client.api.program_results import ProgramFailed
     from p2pledger.client.confidential.audit import audit_pool
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.client.light.client import LightClient
     from p2pledger.cluster.embedded import Node, run_node
     from p2pledger.cluster.local import Cluster
+    from p2pledger.cluster.node import NodeFailed
+    from p2pledger.engine.network.transport import CannotConnect
+    from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
     from p2pledger.engine.rpc.staleness import StaleAnswer, allow_stale
     from p2pledger.engine.signers.external import ExternalSigner
     from p2pledger.market.proofs.record_proof import check_record
@@ -44,7 +49,14 @@ if TYPE_CHECKING:
         Transfer,
         delivery_versus_payment,
     )
-    from p2pledger.primitives.errors import SignerFailed
+    from p2pledger.primitives.errors import (
+        BadConfiguration,
+        InvalidInput,
+        NodeStopped,
+        P2PLedgerError,
+        PeerFault,
+        SignerFailed,
+    )
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.reasons import Reason
@@ -55,15 +67,19 @@ if TYPE_CHECKING:
 __version__ = "0.3.0"
 
 __all__ = [
+    "BadConfiguration",
+    "CannotConnect",
     "Changed",
     "Client",
     "Cluster",
+    "ConnectionLost",
     "Define",
     "Draft",
     "Event",
     "Execution",
     "ExternalSigner",
     "Genesis",
+    "InvalidInput",
     "Issue",
     "KeyFile",
     "Keypair",
@@ -73,21 +89,31 @@ __all__ = [
     "Lock",
     "Moved",
     "Node",
+    "NodeFailed",
+    "NodeRefused",
+    "NodeStopped",
+    "NotFinalInTime",
     "Open",
     "Outcome",
+    "P2PLedgerError",
     "PartlyDone",
+    "PeerFault",
     "PostedDraft",
+    "ProgramFailed",
     "Reason",
     "Redeem",
     "Refused",
     "Release",
+    "RequestFailed",
     "SetPolicy",
     "SignedTransaction",
     "SignerFailed",
     "StaleAnswer",
     "Staleness",
+    "TimedOut",
     "Transaction",
     "Transfer",
+    "WentBack",
     "__version__",
     "allow_stale",
     "asset_id",
@@ -151,6 +177,20 @@ _HOMES = {
     "linked_clusters": "p2pledger.services.relay.clusters",
     "core": "p2pledger.core",
     "delivery_versus_payment": _TRANSACTIONS,
+    "BadConfiguration": "p2pledger.primitives.errors",
+    "CannotConnect": "p2pledger.engine.network.transport",
+    "ConnectionLost": "p2pledger.engine.rpc.connection",
+    "InvalidInput": "p2pledger.primitives.errors",
+    "NodeFailed": "p2pledger.cluster.node",
+    "NodeRefused": "p2pledger.engine.rpc.connection",
+    "NodeStopped": "p2pledger.primitives.errors",
+    "NotFinalInTime": "p2pledger.client.api.deliveries",
+    "P2PLedgerError": "p2pledger.primitives.errors",
+    "PeerFault": "p2pledger.primitives.errors",
+    "ProgramFailed": "p2pledger.client.api.program_results",
+    "RequestFailed": "p2pledger.engine.rpc.connection",
+    "TimedOut": "p2pledger.engine.rpc.connection",
+    "WentBack": "p2pledger.client.api.deliveries",
 }
 
 

@@ -1,6 +1,7 @@
 """The public face: what `import p2pledger` offers exists, and costs nothing until it is touched."""
 
 import ast
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -77,3 +78,11 @@ def test_the_package_says_that_it_is_typed() -> None:
 def test_a_command_that_asks_a_node_does_not_load_the_market() -> None:
     script = "import sys, p2pledger.client.access.remote; print(*[name for name in sys.modules if '.features' in name])"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "\n"
+
+
+def test_the_documented_exceptions_are_public() -> None:
+    page = (PACKAGE.parent / "docs/reference/python.md").read_text(encoding="utf-8")
+    table = page.partition("| exception | meaning |")[2].partition("\n\n")[0]
+    names = set(re.findall(r"`(\w+)`", table))
+    assert {"InvalidInput", "TimedOut"} <= names <= set(p2pledger.__all__)
+    assert all(issubclass(getattr(p2pledger, name), p2pledger.P2PLedgerError) for name in names)

@@ -152,6 +152,20 @@ $ p2pledger cluster down
 In a notebook write `ledger = sync.connect("p2pledger-cluster")`, or `cluster = sync.Cluster(seed=7).start()`. Responses
 display as tables. Both end with `close()`, or with the notebook.
 
+## Errors
+
+Import the exceptions from `p2pledger`, also in programs that use `aio` or `sync`. All derive from `P2PLedgerError`,
+whose `code` is stable:
+
+| exception | meaning |
+|---|---|
+| `InvalidInput` | the call is not valid; `BadConfiguration` and `RequestFailed` derive from it |
+| `Refused`, `ProgramFailed` | the ledger has refused a transaction, or a read of a program has failed |
+| `TimedOut` | no answer came in time, so the outcome is unknown |
+| `NotFinalInTime` | a `TimedOut` whose transactions may still settle; also an `InvalidInput`, so catch it first |
+| `CannotConnect`, `NodeRefused`, `ConnectionLost` | a session could not be opened, or has ended |
+| `NodeStopped`, `NodeFailed` | a node that this program runs has failed |
+
 ## Types
 
 The package is typed. `ledger.market` has a method for each operation, with a signature generated from its schema. So

@@ -76,6 +76,12 @@ class NodeStopped(P2PLedgerError):
     code = "node_stopped"
 
 
+def require_type(name: str, value: object, kind: type, hint: str = "") -> None:
+    """Raise InvalidInput ``usage`` unless an argument of a public call has this type."""
+    if not isinstance(value, kind):
+        raise InvalidInput(f"{name} must be a {kind.__name__}, not {type(value).__name__}", hint=hint, code="usage")
+
+
 def leaves(error: BaseException) -> list[BaseException]:
     """Return the errors in nested exception groups, in order; of any other error, itself."""
     if isinstance(error, BaseExceptionGroup):

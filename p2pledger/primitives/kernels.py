@@ -7,6 +7,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 
 _NEVER_VALID: Final = bytes(32), b"\xff" * 64
 """A key, and a signature whose scalar is above the group's order."""
@@ -65,7 +66,10 @@ class MerkleTree:
     """
 
     def __init__(self, leaves: Iterable[bytes]) -> None:
-        level = core.sha256_many([b"\0" + leaf for leaf in leaves])
+        try:
+            level = core.sha256_many([b"\0" + leaf for leaf in leaves])
+        except TypeError as error:
+            raise InvalidInput("leaves must be a list of bytes", why=str(error), code="usage") from error
         self._levels = [level]
         while len(level) > 32:
             # A last hash without a sibling rises unchanged. That equals the RFC's split at a power of two.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from nacl.bindings import crypto_sign, crypto_sign_seed_keypair
+from nacl.bindings import crypto_sign, crypto_sign_keypair, crypto_sign_seed_keypair
 
 from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
@@ -21,6 +21,11 @@ class Keypair:
 
     public_key: bytes
     _secret: bytes = field(repr=False, compare=False)
+
+    @staticmethod
+    def generate() -> Keypair:
+        """Return a new key pair from the operating system's random generator."""
+        return Keypair(*crypto_sign_keypair())
 
     @classmethod
     def from_seed(cls, seed: bytes) -> Keypair:

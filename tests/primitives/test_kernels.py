@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import Keypair, _reference, core
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.validation import MerkleTree, Sandbox, sha256_each, sha512_each, verify_signatures
 
 KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in range(4)]
@@ -75,3 +76,9 @@ def test_a_proof_hashes_nothing(monkeypatch):
     for name in ("sha256_many", "merkle_proof", "merkle_root"):
         monkeypatch.delattr(core, name)
     assert all(tree.proof(index).verify(tree.root, leaf) for index, leaf in enumerate(leaves))
+
+
+@pytest.mark.parametrize("leaves", [["text"], b"one leaf"])
+def test_leaves_must_be_bytes(leaves):
+    with pytest.raises(InvalidInput, match="list of bytes"):
+        MerkleTree(leaves)

@@ -40,3 +40,9 @@ def test_the_secret_is_not_shown_and_equality_asks_for_the_public_key() -> None:
 def test_seeds_have_32_bytes(length: int) -> None:
     with pytest.raises(ValueError, match="32 bytes"):
         Keypair.from_seed(bytes(length))
+
+
+def test_generated_keys_differ_and_follow_from_their_seeds() -> None:
+    keypair = Keypair.generate()
+    assert Keypair.from_seed(keypair.seed) == keypair != Keypair.generate()
+    assert verify(keypair.public_key, keypair.sign(b"message"), b"message")
