@@ -329,6 +329,11 @@ async def test_bad_arguments_are_refused():
             ({"address": node.address}, "cannot listen"),
             ({"address": "7400"}, "not HOST:PORT"),
             ({"peers": ["127.0.0.1:0"]}, "not HOST:PORT"),
+            ({"address": 7400}, "must be a str, not int"),
+            ({"address": ("127.0.0.1", 0)}, "HOST:PORT"),
+            ({"peers": [node]}, "not Node"),
+            ({"keypair": bytes(32)}, "must be a Keypair"),
+            ({"network": b"x"}, "network must be a str"),
             ({"peers": node.address}, "list of addresses"),
             ({"validate": validate}, "plain function"),
             ({"admit": {node.key}}, "plain function"),
@@ -341,7 +346,20 @@ async def test_bad_arguments_are_refused():
                 await node.publish(topic, data)
         with pytest.raises(InvalidInput):
             node.subscribe("t", max_messages=0)
+        with pytest.raises(InvalidInput, match="HOST:PORT"):
+            await node.join(node)
+        with pytest.raises(InvalidInput, match="HOST:PORT"):
+            node.leave(node.key)
         assert node.counters.published == 0
+
+
+@on_both_loops
+async def test_a_node_stops_calling_itself_under_another_address(caplog):
+    with silent_address() as address:
+        alias = address.replace("127.0.0.1", "localhost")
+    async with gossip.listen(address, peers=[alias]) as node:
+        await until(lambda: "is not called again" in caplog.text)
+        assert not node._mesh.targets
 
 
 @pytest.mark.slow
@@ -461,6 +479,19 @@ async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeyp
     one, other = [record.created for record in caplog.records if "has read nothing" in record.message]
     assert other - one < 0.5
     assert caplog.text.count("has not confirmed") == 2
+    assert "before confirming" not in caplog.text
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("new_interpreters")
+async def test_frames_queued_for_a_peer_that_dies_are_reported(caplog):
+    async with gossip.listen() as node, frozen_receiver(node.address) as process:
+        await node.publish("t", bytes(4 * MIB))
+        await anyio.sleep(0.2)
+        process.kill()
+        await until(lambda: node.counters.dropped_frames)
+    assert node.counters.dropped_frames < 70
+    assert caplog.text.count("frames unsent") == 1
 
 
 @pytest.mark.slow

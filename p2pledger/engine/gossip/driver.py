@@ -131,6 +131,7 @@ class Driver:
             if not links.unanswered or now_ms > deadline_ms:
                 for key in links.unanswered:
                     self._warn("", f"peer {key.hex()} has not confirmed the last messages, and may have lost some")
+                links.unanswered.clear()
                 self._confirming_since_ms = None
                 self.loop.notify(self.transport.confirmed)
         return self.mesh.take_effects(now_ms)

@@ -27,6 +27,9 @@ class Links:
         """When one of them last reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
+        self.unconfirmed: list[bytes] = []
+        """The neighbours that were sent payloads, and left without answering a ping. The owner empties the list."""
+        self._served: set[int] = set()
         self._keys: dict[int, bytes] = {}
         self._reported_ms: dict[int, int] = {}
         self._effects: list[Effect] = []
@@ -86,7 +89,9 @@ class Links:
         if key is not None:
             del self.sessions[key]
             self._reported_ms.pop(number, None)
-            self.unanswered.pop(key, None)
+            if self.unanswered.pop(key, 0) and number in self._served:
+                self.unconfirmed.append(key)
+            self._served.discard(number)
             self.relay.closed(key)
 
     def _relay_effects(self) -> list[Effect]:
@@ -100,5 +105,7 @@ class Links:
                 if payload is None:
                     payload = encoded[id(outgoing.message)] = outgoing.message.encode()
                 effects.append(Send(number, payload, outgoing.bulk))
+                if outgoing.bulk:
+                    self._served.add(number)
         self.relay.out.clear()
         return effects

@@ -94,7 +94,7 @@ class Target:
 class Mesh:
     """One node. ``now_ms`` is a monotonic clock, and ``wall_ms`` Unix time.
 
-    ``warn`` gets the name of a counter, by which it may limit repetitions, and a sentence. Rare warnings have no name.
+    ``warn`` gets a name, by which it may limit repetitions, and a sentence. Rare warnings have no name.
     """
 
     def __init__(
@@ -176,6 +176,9 @@ class Mesh:
         while self.links.faults:
             self.counters.peer_faults += 1
             self._warn("peer_faults", f"a peer was disconnected: {self.links.faults.pop()}")
+        while self.links.unconfirmed:
+            key = self.links.unconfirmed.pop().hex()
+            self._warn("unconfirmed", f"peer {key} disconnected before confirming its messages, and may have lost some")
         self.counters.received += len(messages)
         return messages
 
@@ -268,6 +271,9 @@ class Mesh:
             # The peer has called too. Crossing calls may both fail, so the greater key then lets the other call first.
             target.key = event.key
             target.due_ms += 2 * HEARTBEAT_MS * (self._keypair.public_key > event.key)
+        elif event.code == "own_key" and not target.key:
+            del self.targets[event.host, event.port]
+            self._warn("", f"the node at {event.host}:{event.port} has this node's key, and is not called again")
         elif target.failures == _QUIET_FAILURES:
             self._warn("", f"cannot connect to {event.host}:{event.port} ({event.code}); still trying")
 

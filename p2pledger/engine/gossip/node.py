@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -20,7 +19,7 @@ from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES
 from p2pledger.engine.gossip.mesh import Counters, Message, Target
 from p2pledger.engine.gossip.subscription import Inbox, Subscription
 from p2pledger.engine.network.transport import CannotConnect
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, require_type
 from p2pledger.primitives.keys import Keypair
 
 _MAX_QUEUED_BYTES: Final = 262_144
@@ -71,7 +70,7 @@ class Node:
         Raises CannotConnect if the node there refuses, or nobody answers within ``timeout_s``.
         """
         self._driver.check_open()
-        place, links = host_and_port(address), self._mesh.links
+        place, links = _place(address), self._mesh.links
         is_new = place not in self._mesh.targets
         target = self._mesh.targets.setdefault(place, Target())
         target.failure = ""
@@ -96,7 +95,7 @@ class Node:
         """Disconnect from an address that this node has joined, and stop reconnecting. Messages that were published
         before get one more second to be sent.
         """
-        self._driver.leave(host_and_port(address))
+        self._driver.leave(_place(address))
 
     async def wait_for_peers(self, count: int = 1) -> None:
         """Wait until at least ``count`` nodes are directly connected."""
@@ -156,7 +155,8 @@ async def listen(
     """Run a gossip node during an ``async with`` block, under Trio or asyncio.
 
     ``address`` is ``HOST:PORT``; port 0 takes a free one. The node joins ``peers`` in the background, and keeps trying
-    those that are down. Only nodes with the same ``network`` name connect. Without a ``keypair`` it makes a new one.
+    those that are down. Call ``wait_for_peers`` before publishing: without a peer, a message is dropped. Only nodes
+    with the same ``network`` name connect. Without a ``keypair`` it makes a new one.
 
     ``admit(key)`` decides whether a node may be a direct peer. ``validate(message)`` decides whether another node's
     message is delivered and relayed. Both are plain functions that run on the caller's event loop. An exception in
@@ -165,14 +165,16 @@ async def listen(
     At the end of the block the node sends its queued messages and waits until its peers have them, unless the block
     was cancelled. Raises InvalidInput ``cannot_listen`` if the address is not available.
     """
-    host, port = host_and_port(address, allow_any_port=True)
+    host, port = _place(address, allow_any_port=True)
     if isinstance(peers, str):
         raise InvalidInput("peers must be a list of addresses, not one string")
-    places = [host_and_port(peer) for peer in peers]
+    places = [_place(peer) for peer in peers]
     _check_callback("admit", admit)
     _check_callback("validate", validate)
     if keypair is None:
-        keypair = Keypair.from_seed(os.urandom(32))
+        keypair = Keypair.generate()
+    require_type("keypair", keypair, Keypair, "Use Keypair.generate() or Keypair.from_seed(seed)")
+    require_type("network", network, str)
     driver = Driver(network, keypair, admit, validate)
     try:
         async with driver.loop.running(partial(driver.transport.run, (host, port))):
@@ -189,6 +191,11 @@ async def listen(
         driver.stopped(None)
     if driver.failure is not None:
         raise driver.failure
+
+
+def _place(address: str, *, allow_any_port: bool = False) -> tuple[str, int]:
+    require_type("an address", address, str, 'Pass "HOST:PORT", such as the address of a node')
+    return host_and_port(address, allow_any_port=allow_any_port)
 
 
 def _check_callback(name: str, callback: object) -> None:

@@ -78,6 +78,8 @@ class Transport:
         self._stalled: dict[int, int] = {}
         """The stalled sessions, each with the bytes that it had taken until then."""
         self._overflowed: set[int] = set()
+        self._last_pushed: dict[int, tuple[Session, int]] = {}
+        """Each session that has been pushed to, and its ``frames_out`` once the last such frame is written."""
         self._woken = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False
@@ -110,6 +112,9 @@ class Transport:
                 await self._sessions.stop()
         except Exception as error:
             failure = error
+        finally:
+            for number in list(self._last_pushed):
+                self._count_unwritten(number)
         await self._loop.call(partial(self._program.stopped, failure))
 
     def _admit(self, identity: Identity) -> tuple[str, str] | None:
@@ -131,6 +136,14 @@ class Transport:
             case SessionClosed(number):
                 self._stalled.pop(number, None)
                 self._overflowed.discard(number)
+                self._count_unwritten(number)
+
+    def _count_unwritten(self, number: int) -> None:
+        """Report the frames that an ended session has left in its queue."""
+        session, last = self._last_pushed.pop(number, (None, 0))
+        if session is not None and (count := last - session.counters.frames_out) > 0:
+            self.dropped_frames += count
+            LOG.warning("the session with peer %s ended with %d frames unsent", session.identity.node_key.hex(), count)
 
     async def _beat(self) -> None:
         while True:
@@ -181,6 +194,7 @@ class Transport:
             return False
         if session.send(payload, bulk=True):
             self._overflowed.discard(number)
+            self._last_pushed[number] = session, session.counters.frames_out + session.queued_frames
             return True
         self._overflowed.add(number)
         LOG.warning("the queue for peer %s is full, so messages for it are dropped", session.identity.node_key.hex())

@@ -244,3 +244,16 @@ def test_a_peer_that_has_called_first_is_called_only_after_its_session_ends():
     assert node.mesh.take_effects(60_000) == []
     node.mesh.handle([SessionClosed(0)], 60_000, WALL_MS)
     assert node.mesh.take_effects(60_000) == [Dial(*address)]
+
+
+@pytest.mark.parametrize(("has_published", "has_confirmed"), [(True, False), (True, True), (False, False)])
+def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_published, has_confirmed):
+    node = Node()
+    node.receive_frames([Pong(0)])
+    if has_published:
+        node.mesh.publish("t", b"last")
+        node.mesh.seal(0, WALL_MS)
+    node.mesh.links.ping(NEIGHBOURS[0].public_key)
+    node.receive_frames([Pong(0)] * has_confirmed)
+    node.mesh.handle([SessionClosed(0)], 0, WALL_MS)
+    assert ["before confirming" in text for text in node.warnings] == [True] * (has_published and not has_confirmed)

@@ -138,6 +138,11 @@ class Session:
     def queued_bytes(self) -> int:
         return self._queued_bytes
 
+    @property
+    def queued_frames(self) -> int:
+        """The frames that the socket has not taken, apart from those on a modelled link."""
+        return len(self._queue) + (self._writes[0] if self._writes else 0)
+
     def send(self, payload: bytes, *, bulk: bool = False) -> bool:
         """Queue one frame. False if it was dropped: bulk and no room, or the session is ending."""
         size_bytes = HEADER_BYTES + len(payload)
