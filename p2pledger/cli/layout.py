@@ -514,6 +514,7 @@ AFTER_REFUSAL: Final = {
     "bad_subscription": "'p2pledger company offering show' shows the lot, the cap and the range of bids",
     "bad_milestone": "'p2pledger company campaign show' shows the milestones, and the SHA-256 hash of each report",
     "bad_ballot": "Vote for, against, abstain or for a candidate; 'p2pledger company ballot ballots' shows your votes",
+    "unknown_channel": "'p2pledger party channel list OWNER' shows the channels and their writers",
     "bad_election": "'p2pledger asset action show' shows the asset and the options",
     "venue_off": "The asset's depository enables a venue with 'p2pledger market venue enable'",
     "book_closed": "'p2pledger book show' shows the book's phase",

@@ -34,7 +34,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
     ended = market.ledger("broker-1").decline(posted.id, by="broker-1")
     market.ledger("broker-1").holdings("broker-1", at=ended.line.ended_height)  # Waits for the index.
     known = {
-        **dict.fromkeys(("who", "subject", "party", "reader", "account", "venue"), "broker-1"),
+        **dict.fromkeys(("who", "subject", "party", "reader", "account", "venue", "owner"), "broker-1"),
         **objects,
         "draft": posted.id.hex(),
         "asset": BOND,
