@@ -60,6 +60,19 @@ class Page:
     height: int
 
 
+@dataclass(slots=True)
+class _Download:
+    """Unverified records on their way to the certified ``row`` of a ``height``. The next page begins at ``place``."""
+
+    height: int
+    row: ChannelRow
+    place: tuple[int, int]
+    position: int
+    running_hash: bytes
+    pruned_below: int = 0
+    has_ended: bool = False
+
+
 class Feed:
     """The entries after a cursor. It uses a session of its own, with the identity and the nodes of ``client``."""
 
@@ -73,7 +86,8 @@ class Feed:
         """The newest state up to which the feed has all entries."""
         self._row = ChannelRow((), (), 0, cursor.position)
         self._backlog = SpooledTemporaryFile[bytes](_MEMORY_BYTES)
-        """The verified records between the cursor and the row, each after its length."""
+        """The records after the cursor, each after its length. They are verified unless a download is under way."""
+        self._download: _Download | None = None
         self._session: tuple[Place, Client] | None = None
         self._is_fetching = False
         self._behind_since = inf
@@ -113,7 +127,7 @@ class Feed:
             await trio.sleep(patience_s)
             if session and session is self._session and self._is_fetching and self._height < heard:
                 session[1].hang_up()
-                patience_s *= 2  # The backlog may be long, and the next node begins it again.
+                patience_s *= 2  # The backlog may be long, and a faulty node may have spoilt its beginning.
             elif self._height >= heard > 0:
                 patience_s = PATIENCE_S
 
@@ -192,7 +206,23 @@ class Feed:
         return header.height - 1, ChannelRow.decode(data)
 
     async def _fetch(self, node: Client, within_s: float) -> None:
-        """Fill the backlog up to the node's newest certified row. An error leaves the feed where it was."""
+        """Fill the backlog up to a certified row. After an error, the next node continues the download."""
+        is_continued = self._download is not None
+        download = self._download = self._download or await self._begin(node, within_s)
+        while not download.has_ended:
+            self._keep(download, (await self._ask(node, download.place, within_s))[0])
+        self._download, row = None, download.row
+        if (download.position, download.running_hash) == (row.count, row.running_hash):
+            self._backlog.seek(0)
+            self._row, self._height, self._next = row, download.height, (download.height + 1, 0)
+            if row.count == self._cursor.position:
+                await trio.sleep(_PAUSE_S)  # A node that never waits must not occupy the processor.
+        elif is_continued:  # The fault may be that of an earlier node.
+            await self._fetch(node, within_s)
+        else:
+            raise self._mismatch(download.pruned_below if download.position < row.count else 0)
+
+    async def _begin(self, node: Client, within_s: float) -> _Download:
         cursor, place, min_height = self._cursor, self._next, self._height
         while True:
             answer, is_current = await self._ask(node, place, within_s)
@@ -206,24 +236,24 @@ class Feed:
             if trio.current_time() - self._behind_since > MAX_LAG_S:  # The hash shows whether entries were undone.
                 place, min_height = (cursor.height, cursor.skip), 0
             await trio.sleep(_PAUSE_S)
+        if cursor.opened_height not in (0, row.opened_height):
+            raise self._mismatch(0)
         self._backlog.seek(0)
         self._backlog.truncate()
-        position, running_hash, is_pruned = cursor.position, cursor.running_hash, False
-        while cursor.opened_height in (0, row.opened_height):
-            is_pruned |= answer.first_height > max(place[0], row.opened_height)
-            for record in answer.entries[: max(0, row.count - position)]:
-                position, running_hash = position + 1, hash_after(running_hash, record)
-                self._backlog.write(len(record).to_bytes(4) + record)
-            following = answer.next_height, answer.next_skip
-            if position >= row.count or following <= place or following[0] > row.last_height:
-                break
-            answer, _ = await self._ask(node, place := following, within_s)
-        if (position, running_hash) != (row.count, row.running_hash):
-            raise self._mismatch(answer.first_height if is_pruned and position < row.count else 0)
-        self._backlog.seek(0)
-        self._row, self._height, self._next = row, height, (height + 1, 0)
-        if position == cursor.position:
-            await trio.sleep(_PAUSE_S)  # A node that never waits must not occupy the processor.
+        download = _Download(height, row, place, cursor.position, cursor.running_hash)
+        self._keep(download, answer)
+        return download
+
+    def _keep(self, download: _Download, answer: LogAnswer) -> None:
+        row, following = download.row, (answer.next_height, answer.next_skip)
+        if answer.first_height > max(download.place[0], row.opened_height):
+            download.pruned_below = answer.first_height
+        for record in answer.entries[: max(0, row.count - download.position)]:
+            download.position += 1
+            download.running_hash = hash_after(download.running_hash, record)
+            self._backlog.write(len(record).to_bytes(4) + record)
+        has_more = download.position < row.count and download.place < following and following[0] <= row.last_height
+        download.place, download.has_ended = following, not has_more
 
     def _mismatch(self, first_height: int) -> ReplicaStopped:
         where, position = f"channel {self._channel}", self._cursor.position

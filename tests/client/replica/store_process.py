@@ -34,7 +34,7 @@ async def main(cluster, party, directory, loop, first):
             say("acknowledged", number, key, token, json.loads(result))
             await anyio.sleep(0.03)
 
-    options = {"by": party, "directory": directory, "checkpoint_every": 25, "save_every_s": 0.05}
+    options = {"by": party, "directory": directory, "checkpoint_every": 25, "save_every_s": 0.05, "timeout_s": 120}
     async with (
         (p2pledger if loop == "trio" else aio).connect(cluster, member=party) as ledger,
         replicate(ledger, Store(), owner="broker-1", channel="store", **options) as replica,

@@ -75,9 +75,10 @@ async def test_a_lie_is_never_applied_and_an_honest_node_takes_over(tmp_path, li
             assert await replica.submit(b"four") == b"4"
             assert replica.machine.lines == [*LINES, b"four"]
             assert not any(entry.transfers for entry in replica.machine.entries)
-        machine = Journal()
-        with pytest.raises(ReplicaStopped if lie in list(LIES)[:6] else TimedOut):
-            async with connect(1) as ledger, replicate(ledger, machine, **CHANNEL, timeout_s=0.3):
+        # Alone, the liar stops a replica by a valid proof with wrong entries, and stalls it otherwise.
+        machine, (error, timeout_s) = Journal(), (ReplicaStopped, 60) if lie in list(LIES)[:6] else (TimedOut, 0.3)
+        with pytest.raises(error):
+            async with connect(1) as ledger, replicate(ledger, machine, **CHANNEL, timeout_s=timeout_s):
                 pass
         assert machine.entries == []
 
@@ -101,6 +102,27 @@ async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
         assert (await replica.wait_for(5, timeout_s=100)).lines[:3] == LINES
         nursery.cancel_scope.cancel()
     assert len(answers) > 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("word", [b"one", b"ONE"])
+async def test_the_next_node_continues_a_download_unless_it_was_spoilt(tmp_path, word):
+    answers = []
+
+    def fail_after_one_entry(proof, headers, signed, first_height, entries, *_):
+        answers.append(entries)
+        if len(answers) > 1:
+            return ()
+        height = decode_own(entries[0], what="entry")[1]
+        return proof, headers, signed, first_height, (entries[0].replace(b"one", word),), height, 1
+
+    async with (
+        network(tmp_path, 2, fail_after_one_entry) as connect,
+        connect() as ledger,
+        replicate(ledger, Journal(), **CHANNEL) as replica,
+    ):
+        assert (await replica.wait_for(3)).lines == LINES
+    assert len(answers) >= 2
 
 
 async def keep_appending(ledger):
