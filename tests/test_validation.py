@@ -11,11 +11,13 @@ import pytest
 
 from p2pledger import Cluster, Keypair, Reason, Transaction, Transfer, asset_id, core, delivery_versus_payment
 from p2pledger.client.access.keyfiles import development_keypair
+from p2pledger.engine.consensus.poa import poa_proof
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node import chain as node_chain
 from p2pledger.engine.node.archive import EmptyArchive
 from p2pledger.engine.node.batches import BadBatch, BatchPool, HeldBatch, check_batch
 from p2pledger.engine.node.proposals import Proposals
+from p2pledger.oversight.verification.walk import genesis_step
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
@@ -209,6 +211,34 @@ def test_a_bad_block_is_refused_by_name_and_changes_nothing(code):
         assert refusal.value.code == code
     assert (chain.height, chain.state_root) == (untouched.height, untouched.state_root)
     assert chain.execute(good) == untouched.execute(good)
+
+
+def test_a_block_of_an_unknown_rules_version_is_refused():
+    chain = Sandbox(["alice"], {}, overrides={"epoch_blocks": 4}, rules=1)
+    while chain.height < 4:
+        chain.execute(chain.build())
+    for call in (chain.check, chain.execute):  # Only the first version can be left without a trace in the state.
+        with pytest.raises(BadBlock) as refusal:
+            call(with_header(chain.build(), protocol_version=99))
+        assert refusal.value.code == "unknown_rules"
+
+
+def test_a_producer_cannot_use_its_slot_at_another_time():
+    genesis, key = replace(sandbox().genesis, engine="poa"), development_keypair(0, "node", "issuer")
+    chain, slot_ms = Chain(genesis), genesis.parameters.slot_ms
+    state_root, receipts_root = genesis_step(genesis).after.roots
+    first = replace(genesis.block.header, height=1, view=1, parent=genesis.block.id, proposer=key.public_key)
+    first = replace(first, parent_state_root=state_root, parent_receipts_root=receipts_root, proof=poa_proof(1))
+
+    def check(after_ms):
+        return chain.check(FullBlock(Block(replace(first, time_ms=chain.time_ms + after_ms), ()).sealed(key).encode()))
+
+    for after_ms in (slot_ms, 2 * slot_ms - 1):
+        check(after_ms)
+    for after_ms in (slot_ms - 1, 2 * slot_ms):
+        with pytest.raises(BadBlock) as refusal:
+            check(after_ms)
+        assert refusal.value.code == "slot_mismatch"
 
 
 def test_a_block_needs_all_its_batches_and_build_keeps_to_the_capacity():

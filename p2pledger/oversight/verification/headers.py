@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.engine.consensus.engine import BlockRef
+from p2pledger.engine.consensus.rule import Clock
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rules_in_force import may_follow
@@ -69,10 +70,13 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
 
 
 def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Block) -> None:
-    """Whether whoever sealed this block might make it on the state after its parent. (Chain family.)"""
+    """Check the seal, the slot and the eligibility of a block's producer, under an engine of the chain family."""
     header, rule = block.header, rule_of(genesis)
     if not verify(header.proposer, block.seal or bytes(64), SEAL_TAG + block.id):
         raise PeerFault("it is not sealed by its producer", code="bad_seal")
+    slot = Clock(genesis.time_ms, genesis.parameters.slot_ms).slot(header.time_ms) if rule.slotted else header.height
+    if header.view != slot:
+        raise PeerFault(f"its view is {header.view}, and must be {slot}", code="slot_mismatch")
     standing = standing_of(genesis, outcome.version, parent.header.view)
     judged = rule.form(header) or rule.judge(header, BlockRef.of(parent.header), standing)
     if isinstance(judged, str):

@@ -35,6 +35,7 @@ from p2pledger.engine.node.proposals import batches_fault, is_admitted
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.verification.headers import check_header
 from p2pledger.oversight.verification.walk import genesis_step
+from p2pledger.primitives.chain.activation import RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -300,6 +301,8 @@ class Chain:
             validators = check_header(genesis, self._spec, self._block, self._outcome, block)
         except PeerFault as fault:
             raise self._bad_block(fault.code, str(fault)) from None
+        if (rules := block.header.protocol_version) not in RULES_VERSIONS:
+            raise self._bad_block("unknown_rules", f"this program does not know rules version {rules}")
         if not is_admitted(genesis, block.header.proposer):
             raise self._bad_block("not_admitted", "its miner has no seat in this network")
         if not self._ordered.isdisjoint(block.digests):
