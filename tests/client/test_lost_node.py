@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger import Draft, asset_id, sync
+from p2pledger import Cluster, Draft, asset_id, sync
 from p2pledger.client.api.client import ConnectionLost
 from p2pledger.primitives.errors import InvalidInput
 from tests.client.confidential.desk import REGULATORS, open_pools
@@ -120,3 +120,20 @@ def test_high_level_calls_wait_for_their_only_node_and_a_client_does_not():
             thread.join()
         assert found == {"links": 1, "names": True}
         assert client.final_height() > 0
+
+
+async def test_a_read_that_moves_does_not_hide_the_loss_of_submitted_transactions():
+    async with Cluster(4, seed=11, processes=False, index=False) as cluster:
+        ledger = await cluster.ledger("broker-5")
+        client, operations = ledger.client, [await ledger.operation("transfer", **PAYMENT)]
+        payer, keypairs = await ledger.signing(operations)
+        body = await client.draft(operations, payer)
+        signed, times_lost = body.sign(keypairs), client.times_lost
+        await client.submit([signed])
+        await cluster.kill(client.node.name)
+        await client.final_height()
+        assert client.times_lost > times_lost
+        with pytest.raises(ConnectionLost):  # The new node reports nothing of what the old one was given.
+            await client.wait_settled([body.id, bytes(32)], 2)
+        await client.submit([signed])
+        assert (await client.wait_settled([body.id], 20))[body.id].ok

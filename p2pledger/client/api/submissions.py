@@ -15,7 +15,7 @@ from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.client.api.transaction_lookup import from_index, outcomes_in
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.connection import TimedOut
+from p2pledger.engine.rpc.connection import TimedOut, loss_of
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
@@ -172,6 +172,7 @@ class Submissions(SharedReads):
             if self._deferred:
                 self._drop_deferred(group)
             questions.append(self._ask(Submit, group))
+            self._submitted_in = self._session
         codes: list[int] = []
         retry_after_ms = 0
         for question, group in zip(questions, groups, strict=True):
@@ -253,13 +254,13 @@ class Submissions(SharedReads):
 
     async def _told(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
         """Moves outcomes from ``missing`` to ``found`` as the node tells them, until none is missing."""
-        session = self._session
+        session = self._submitted_in or self._session  # A read may have moved the client since.
         while True:
             self._take(missing, found)
             if not missing:
                 return
             if self._is_lost or session is not self._session:
-                raise self.lost()
+                raise loss_of(session)
             turn = min(self._news.statistics().tasks_waiting // _WAKE_TOGETHER, _MAX_TURN)
             await self._news.wait()
             for _ in range(turn):

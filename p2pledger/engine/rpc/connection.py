@@ -29,7 +29,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named
 
-__all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut"]
+__all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut", "loss_of"]
 
 _HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
@@ -114,6 +114,8 @@ class Connection:
         self._nursery: trio.Nursery | None = None
         self._renewing = trio.Lock()
         self._is_resting = False
+        self._submitted_in: Session | None = None
+        """The session of the last submission, unless ``reconnect`` has replaced it. Only its node reports outcomes."""
         self.times_restored = 0
         """How often the network was put back to an earlier state: what a program knew of it may be void since."""
         self.times_lost = 0
@@ -221,6 +223,8 @@ class Connection:
         while not await self.try_reconnect():
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, _MOST_PAUSE_S)
+        if self._submitted_in is not self._session:
+            self._submitted_in = None
 
     async def try_reconnect(self) -> bool:
         """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
@@ -340,13 +344,7 @@ class Connection:
 
     def lost(self) -> ConnectionLost:
         """Return the error that describes how the session ended."""
-        ending = self._session.ending
-        return ConnectionLost(
-            f"the session with node {self.node.name} ended",
-            where=self._session.address,
-            why="" if ending is None else ending.sentence,
-            hint="Connect again",
-        )
+        return loss_of(self._session)
 
     def _broken(self, sentence: str) -> PeerFault:
         self._session.end("malformed", sentence)
@@ -413,6 +411,12 @@ class Connection:
             elif not self._hear(message):
                 self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
                 return
+
+
+def loss_of(session: Session) -> ConnectionLost:
+    """Return the error that describes how a session ended."""
+    what, why = f"the session with node {session.identity.name} ended", session.ending
+    return ConnectionLost(what, where=session.address, why="" if why is None else why.sentence, hint="Connect again")
 
 
 async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Session:
