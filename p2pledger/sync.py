@@ -148,7 +148,9 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
             return await call()
         except BaseException:
             if trio.current_effective_deadline() == -inf:  # A caller who has cancelled does not look at the error.
-                raise InvalidInput("this ledger or cluster was closed during the call", code="closed") from None
+                hint = "A transaction that it has sent may still become final: look before sending it again"
+                what = "this ledger or cluster was closed during the call"
+                raise InvalidInput(what, hint=hint, code="closed") from None
             raise
 
     try:

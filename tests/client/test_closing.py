@@ -136,8 +136,9 @@ def test_closing_ends_a_call_that_would_never_return():
         async with leaving_nothing(), aio.Cluster(opening=False, **SMALL) as cluster:
             waiting = asyncio.create_task(cluster.run_trio(trio.sleep_forever))
             await asyncio.sleep(0)
-        with pytest.raises(P2PLedgerError, match="closed during the call"):
+        with pytest.raises(P2PLedgerError, match="closed during the call") as caught:
             await waiting
+        assert "may still become final" in caught.value.hint
 
     asyncio.run(main())
 
