@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
-from concurrent.futures import Future
+from concurrent.futures import Future, InvalidStateError
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -32,6 +32,7 @@ from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
+from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaves
 
 
@@ -66,7 +67,7 @@ class HostedNode:
 
     def stop(self) -> None:
         """Let the node store what it has, hang up and end. It returns at once."""
-        if not self._stopping.done():
+        with suppress(InvalidStateError):  # It was stopped before, perhaps by another thread at this moment.
             self._stopping.set_result(None)
 
     def join(self) -> None:
@@ -120,12 +121,16 @@ class HostedNode:
         """``connect`` finds a cluster's nodes through the process that runs it, and here there is none."""
         name = cluster.session_name(member) if member else self.config.name
         keypair = cluster.keypair(member) if member else load_keypair(self.config.directory)
-        async with Client.connect(self.host, self.port, self.genesis, keypair, name=name) as client:
-            if outbox:
-                client.keep_outbox(outbox)
-            key_files = partial(load_keys, self._directory)
-            keypairs = cluster.member_keys.values()
-            yield Ledger(client, keypairs, lambda: self._ahead_ms, key_files=key_files, open_wallet=open_wallet)
+        ledger: Ledger | None = None
+        try:
+            async with Client.connect(self.host, self.port, self.genesis, keypair, name=name) as client:
+                if outbox:
+                    client.keep_outbox(outbox)
+                keypairs, key_files = cluster.member_keys.values(), partial(load_keys, self._directory)
+                ledger = Ledger(client, keypairs, lambda: self._ahead_ms, key_files=key_files, open_wallet=open_wallet)
+                yield ledger
+        finally:
+            await stop_signers([keypair, *(() if ledger is None else ledger._keypairs)])
 
     def _work(self) -> None:
         try:

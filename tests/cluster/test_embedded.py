@@ -17,10 +17,13 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger import aio, run_node, sync
+from p2pledger import ExternalSigner, KeyFile, aio, run_node, sync
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.api.client import TimedOut
+from p2pledger.engine.directory.config import KEY_FILE, load_keypair
+from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
+from tests.client.test_closing import SIGNER
 from tests.cluster.institutions.market import market_in
 
 MONEY = "CNY@ICBC"
@@ -138,6 +141,26 @@ def test_a_blocking_node_leaves_the_process_as_it_is(lone, capfd):
     with sync.run_node(lone, outbox=lone.parent / "outbox") as node:
         assert node.ledger.transfer(*PAYMENT, once="P-1").ok
         assert node.ledger.holdings("broker-2")[MONEY] == 10_000_001
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["cluster", "institution"])
+def test_the_signer_of_the_node_key_ends_with_the_node(kind, request, tmp_path):
+    with market_in(tmp_path) as market:
+        if kind == "cluster":
+            directory = request.getfixturevalue("lone")
+        else:
+            market.init("A", "--role", "bank", "--register", "BANK")
+            market.found(["A"])
+            directory = market.home / "A"
+        [path] = directory.glob(f"nodes/*/{KEY_FILE}")
+        keypair = load_keypair(path.parent)
+        path.unlink()
+        command = [sys.executable, "-c", SIGNER, keypair.seed.hex()]
+        KeyFile("node", ExternalSigner(command, keypair.public_key)).save(path)
+        mark_original(path.parent)
+        with nothing_left(), sync.run_node(directory) as node:
+            assert node.ledger.client.status()
 
 
 def test_a_failure_cancels_a_block_of_trio(lone):

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Final
 
 import trio
 
@@ -17,14 +16,12 @@ from p2pledger.client.access.remote import Remote, open_wallet
 from p2pledger.client.api.client import Client, Place
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.engine.rpc.failover import SILENCE_S
+from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["connect"]
-
-_SIGNER_END_S: Final = 2.0
-"""A signer that still owes an answer stops later, in its thread."""
 
 
 @asynccontextmanager
@@ -87,13 +84,7 @@ async def _stopping_signers(ledger: Ledger, given: Sequence[object]) -> AsyncIte
     try:
         yield
     finally:
-        for keypair in ledger._keypairs:
-            if keypair.is_external and not any(keypair is each for each in given):
-                from p2pledger.engine.signers.external import ExternalSigner
-
-                with trio.CancelScope(shield=True, deadline=trio.current_time() + _SIGNER_END_S):
-                    if isinstance(keypair, ExternalSigner):
-                        await trio.to_thread.run_sync(keypair.close, abandon_on_cancel=True)
+        await stop_signers(keypair for keypair in ledger._keypairs if not any(keypair is each for each in given))
 
 
 def _keypair(key: str | Path | Keypair) -> Keypair:

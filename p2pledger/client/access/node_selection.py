@@ -22,6 +22,7 @@ from p2pledger.client.api.queries import Questions
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.rpc.staleness import is_allowed
+from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import suggestion
@@ -71,6 +72,8 @@ async def reach(institution: Institution, consortium: Consortium, member: str, n
     is_behind = False
 
     async with AsyncExitStack() as stack:
+        loaded_here = [at_home] * (at_home is not abroad) + [abroad] * (not has_key)
+        stack.push_async_callback(stop_signers, loaded_here)
 
         async def first_of(places: Sequence[Place], keypair: Keypair, later: Sequence[Place]) -> Client | None:
             for place in places:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -67,6 +67,7 @@ from p2pledger.engine.server.stored_blocks import StoredBlocks
 from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us
 from p2pledger.engine.server.validator_queries import with_contacts
+from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -354,7 +355,9 @@ async def _opened(
     shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
     journal.write("info", "starting", (*who, ("core", core.description())))
-    async with _opened_store(config, genesis, keypair, journal) as store:
+    async with AsyncExitStack() as opened:
+        opened.push_async_callback(stop_signers, [keypair])
+        store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal))
         snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
         snapshots.anchor_height = store.anchor_height
         archive = RetainingArchive(store, snapshots)
