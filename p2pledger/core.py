@@ -30,7 +30,7 @@ from p2pledger._reference.evm import opcodes, trace_program
 from p2pledger._reference.evm import values as evm
 from p2pledger._reference.proofs import range_statement
 from p2pledger._reference.records import ALL_VERSIONS, CURRENT_ROWS, NEWEST_VERSIONS, POSTING, pack_record
-from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, ProofKind
+from p2pledger._reference.values import GROUP_ORDER, PROOF_DOMAIN, Flags, ProofKind
 from p2pledger._reference.verify import verify_columns_by
 
 __all__ = [
@@ -125,23 +125,6 @@ compiled: bool
 """True if the compiled core runs."""
 
 _reason: str
-
-
-class Flags(bytes):
-    """One byte for each item of a check: 1 if it is valid, else 0.
-
-    Unlike other bytes, it is true only if there is at least one item and all are valid.
-    """
-
-    __slots__ = ()
-
-    def __bool__(self) -> bool:
-        return len(self) > 0 and 0 not in self
-
-    @property
-    def invalid(self) -> list[int]:
-        """The indexes of the invalid items."""
-        return [index for index, flag in enumerate(self) if not flag] if 0 in self else []
 
 
 def _verify_batch_by_libsodium(public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]) -> bytes:

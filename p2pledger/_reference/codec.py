@@ -10,11 +10,11 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger._reference.operation_schemas import Shape
-from p2pledger._reference.values import UINT64_MAX
+from p2pledger._reference.values import UINT64_MAX, Flags
 
 MAX_DEPTH: Final = 16
 _SMALL_BYTES: Final = 1_024
-_PLAIN: Final = frozenset({bytes, str, bool, type(None)})
+_PLAIN: Final = frozenset({bytes, Flags, str, bool, type(None)})
 """Types of which every value is allowed."""
 
 

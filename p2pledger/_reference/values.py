@@ -16,6 +16,23 @@ WHOLE_TRANSACTION = 65535
 """The operation index of a code that concerns the whole transaction."""
 
 
+class Flags(bytes):
+    """One byte for each item of a check: 1 if it is valid, else 0.
+
+    Unlike other bytes, it is true only if there is at least one item and all are valid.
+    """
+
+    __slots__ = ()
+
+    def __bool__(self) -> bool:
+        return len(self) > 0 and 0 not in self
+
+    @property
+    def invalid(self) -> list[int]:
+        """The indexes of the invalid items."""
+        return [index for index, flag in enumerate(self) if not flag] if 0 in self else []
+
+
 class MalformedBytes(ValueError):
     """Bytes from outside that are not what they must be. `code` is stable, `offset` counts from the first byte."""
 

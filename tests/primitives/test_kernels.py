@@ -82,3 +82,7 @@ def test_a_proof_hashes_nothing(monkeypatch):
 def test_leaves_must_be_bytes(leaves):
     with pytest.raises(InvalidInput, match="list of bytes"):
         MerkleTree(leaves)
+
+
+def test_flags_are_encoded_like_the_bytes_of_earlier_releases():
+    assert core.encode_value([verify_signatures(SIGNED)]) == core.encode_value([b"\x01" * len(SIGNED)])
