@@ -353,3 +353,30 @@ async def test_a_real_cluster_has_the_same_verdicts_receipts_and_roots(engine, o
         assert on_reference[0] == results
         assert on_reference[2].refused() == {1: Reason.INSUFFICIENT_FREE}
         assert replayed_by("", genesis, blocks) == (core.compiled, *on_reference)
+
+
+def test_a_later_operation_can_name_a_created_record():
+    chain = sandbox()
+    terms = {"gives": BOND, "gives_amount": 1, "takes": EUR, "takes_amount": 100, "lots": 3}
+    offer = chain.operation("place_offer", by="alice", expires_ms="2100-01-01T00:00Z", **terms)
+    terms = {"gets": BOND, "gets_amount": 1, "pays": EUR, "pays_amount": 100, "lots": 1}
+    take = chain.operation("take_offer", by="bob", offer=chain.record_id(offer), **terms)
+    assert not chain.execute(chain.build([chain.sign([offer], "alice"), chain.sign([take], "bob")])).refused()
+    assert chain.balance("bob", BOND) == 11
+
+
+def test_arguments_of_the_wrong_type_are_refused():
+    chain = sandbox()
+    operation = chain.operation("transfer", source="alice", target="bob", asset=EUR, amount=1)
+    transaction = chain.sign([operation], "alice")
+    for call, arguments, reason in (
+        (Chain, ["genesis.bin"], "must be a Genesis"),
+        (chain.execute, [[transaction]], "must be a FullBlock"),
+        (chain.check, [transaction], "must be a FullBlock"),
+        (chain.sign, [operation, "alice"], "must be a list"),
+        (chain.build, [transaction], "list of bytes"),
+        (chain.build, [[operation]], "list of bytes"),
+        (chain.screen, [transaction], "list of bytes"),
+    ):
+        with pytest.raises(InvalidInput, match=reason):
+            call(*arguments)

@@ -8,6 +8,7 @@ from typing import Final
 
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.api.ledger_base import Written, plain_value
+from p2pledger.client.api.outcomes import object_of
 from p2pledger.engine.ledger import queries
 from p2pledger.oversight.verification.offline_chain import Chain, FullBlock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
@@ -88,11 +89,17 @@ class Sandbox(Chain):
         plain = {field: plain_value(field, value) for field, value in fields.items() if value is not None}
         return operation_of(name, plain, names, self._salt())
 
+    def record_id(self, operation: Operation) -> str:
+        """Return the hexadecimal identifier of the record that an operation creates, or "" if it creates none."""
+        return object_of(operation)
+
     def sign(self, operations: Sequence[Operation], payer: str, *others: str | Keypair) -> bytes:
         """Return one transaction of these operations, signed by the named members and with further keys.
 
         It is valid for the next ``replay_window`` blocks. Raises InvalidInput ``unknown_account``.
         """
+        if isinstance(operations, Operation):
+            raise InvalidInput("operations must be a list", hint="Write sign([operation], ...)", code="usage")
         valid_until = self.height + self.genesis.parameters.replay_window
         body = Transaction(self.genesis.network_id, valid_until, self._salt(), self.account(payer), tuple(operations))
         return body.sign([each if isinstance(each, Keypair) else self.keypair(each) for each in (payer, *others)])

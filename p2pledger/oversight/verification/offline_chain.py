@@ -41,7 +41,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.work import costs_in
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.errors import InvalidInput, PeerFault
+from p2pledger.primitives.errors import InvalidInput, PeerFault, require_type
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.reasons import Reason
@@ -145,6 +145,7 @@ class Chain:
     """
 
     def __init__(self, genesis: Genesis, proposer: Keypair | None = None) -> None:
+        require_type("genesis", genesis, Genesis, "For a genesis.bin, use Genesis.decode(path.read_bytes())")
         first = genesis_step(genesis)
         self.genesis = genesis
         self._proposer = proposer
@@ -272,9 +273,11 @@ class Chain:
 
     def _screened(self, transactions: Iterable[bytes]) -> Checked:
         genesis, max_work = self.genesis, block_limits(self.state).batch_work
-        return check_transactions(
-            tuple(transactions), genesis.network_id, genesis.parameters, self._next_rules, max_work
-        )
+        signed = tuple(transactions)
+        if signed and not isinstance(signed[0], bytes | bytearray | memoryview):  # The core checks the others.
+            hint = "Sign the operations, and pass even one transaction in a list"
+            raise InvalidInput("transactions must be a list of bytes", hint=hint, code="usage")
+        return check_transactions(signed, genesis.network_id, genesis.parameters, self._next_rules, max_work)
 
     def _batches_of(self, checked: Checked, maker: Keypair, epoch: int) -> list[core.Columns]:
         """Cut the transactions into batches as a node cuts its mempool."""
@@ -295,6 +298,7 @@ class Chain:
         return [make_batch(piece, network_id, parameters, maker, epoch, sequence) for sequence, piece in numbered]
 
     def _checked(self, full: FullBlock) -> tuple[Block, list[core.Columns], Timings]:
+        require_type("block", full, FullBlock, "Make one with build(transactions)")
         genesis, began_s = self.genesis, perf_counter()
         try:
             block = Block.decode(full.block)
