@@ -15,6 +15,7 @@ import trio
 
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.hosted_node import HostedNode, in_this_run
+from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
@@ -112,6 +113,7 @@ async def run_node(
     Raises BadConfiguration, InvalidInput ``directory_in_use`` or ``cannot_listen``, and TimedOut after
     ``ready_within_s`` seconds.
     """
+    require_trio()
     await trio.lowlevel.checkpoint()
     node = HostedNode(directory, member, outbox, ready_within_s)
     try:

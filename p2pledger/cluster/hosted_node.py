@@ -7,11 +7,12 @@ through futures, which threads, Trio and asyncio can all wait for.
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import Future, InvalidStateError
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -22,17 +23,22 @@ import trio
 from p2pledger.client.access.cards import ANY_HOST
 from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import Consortium, node_directory
-from p2pledger.client.access.directory import clocks_ahead_ms, is_cluster, is_institution
+from p2pledger.client.access.directory import (
+    ClusterState,
+    NodeState,
+    ProcessIdentity,
+    clocks_ahead_ms,
+    is_cluster,
+    is_institution,
+)
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.access.keyfiles import load_keys
-from p2pledger.client.access.remote import open_wallet
-from p2pledger.client.api.client import Client, TimedOut
+from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.directory.config import LOG_FILE, load_config, load_keypair
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
-from p2pledger.engine.signers.stopping import stop_signers
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaves
 
 
@@ -103,11 +109,7 @@ class HostedNode:
         """Connect to a node that was ready. If it fails, the block is cancelled and raises its error."""
         with trio.CancelScope() as scope:
             self.ended.add_done_callback(in_this_run(partial(self._cancel_if_failed, scope)))
-            if self._cluster is None:
-                opening = connect(self._directory, member=self._member, outbox=self._outbox)
-            else:
-                opening = self._cluster_ledger(self._cluster, self._member, self._outbox)
-            async with opening as ledger:
+            async with connect(self._directory, member=self._member, outbox=self._outbox) as ledger:
                 yield ledger
         if scope.cancel_called:
             self.ended.result()
@@ -116,25 +118,30 @@ class HostedNode:
         if self.ended.exception() is not None:
             scope.cancel()
 
-    @asynccontextmanager
-    async def _cluster_ledger(self, cluster: Consortium, member: str, outbox: str | Path) -> AsyncIterator[Ledger]:
-        """``connect`` finds a cluster's nodes through the process that runs it, and here there is none."""
-        name = cluster.session_name(member) if member else self.config.name
-        keypair = cluster.keypair(member) if member else load_keypair(self.config.directory)
-        ledger: Ledger | None = None
-        try:
-            async with Client.connect(self.host, self.port, self.genesis, keypair, name=name) as client:
-                if outbox:
-                    client.keep_outbox(outbox)
-                keypairs, key_files = cluster.member_keys.values(), partial(load_keys, self._directory)
-                ledger = Ledger(client, keypairs, lambda: self._ahead_ms, key_files=key_files, open_wallet=open_wallet)
-                yield ledger
-        finally:
-            await stop_signers([keypair, *(() if ledger is None else ledger._keypairs)])
+    def _announce(self, held: ExitStack) -> None:
+        """Enter a cluster's node in ``cluster.json`` until ``held`` ends, so that ``connect`` finds it."""
+        if self._cluster is None:
+            return
+        this = ProcessIdentity.of(os.getpid())
+        assert this is not None
+        key, log = load_keypair(self.config.directory).public_key.hex(), str(self.config.directory / LOG_FILE)
+        node = NodeState(self.config.name, key, "running", self.port, this, log)
+        before = ClusterState.load(self._directory) or ClusterState(
+            self.genesis.network_id.hex(), None, ProcessIdentity(0, 0), ()
+        )
+        replace(before, supervisor=this, nodes=(node,), faults=()).save(self._directory)
+
+        @held.callback
+        def withdraw() -> None:
+            with suppress(OSError):  # A full disk must not hide the node's own error.
+                before.save(self._directory)
 
     def _work(self) -> None:
         try:
-            trio.run(self._run)
+            with ExitStack() as held:
+                if self._cluster is not None:
+                    held.callback(DirectoryLock(self._directory, "run_node").release)
+                trio.run(self._run, held)
         except BaseException as error:
             first, *others = leaves(error)
             self.ended.set_exception(error if others else first)
@@ -144,7 +151,7 @@ class HostedNode:
         if not self.started.done():
             self.started.set_result(None)
 
-    async def _run(self) -> None:
+    async def _run(self, held: ExitStack) -> None:
         self._token = trio.lowlevel.current_trio_token()
         why_late = ""
         async with trio.open_nursery() as nursery:
@@ -161,6 +168,7 @@ class HostedNode:
                 self._server = server = await nursery.start(run)
                 self.port = server.port
                 await server.wait_ready()
+                self._announce(held)
                 self.started.set_result(None)
             if patience.cancelled_caught:
                 why_late = "it is still loading its state" if self._server is None else self._server.health().sentence

@@ -52,6 +52,7 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.cluster.times import start_ms, target_ms
 from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_text
 from p2pledger.engine.network.topology import Topology
+from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -140,6 +141,7 @@ class Cluster:
     # --- start and end ----------------------------------------------------------------------------------------------
 
     async def __aenter__(self) -> Self:
+        require_trio()
         if self._given_directory is None:
             self._temporary = TemporaryFolder()
         self.directory = (self._given_directory or self._temporary.path).absolute()

@@ -305,3 +305,31 @@ def test_a_validator_and_an_observer_take_part_in_a_network_of_processes(pair):
     asyncio.run(host())
     pair.start("A")  # Its lock and its port are free, and it has kept its votes.
     assert pair.healthy("A")["state"] == "voting"
+
+
+def test_connect_finds_the_node_by_its_cluster_s_directory(lone):
+    async def pay():
+        async with aio.run_node(lone), aio.connect(lone, member="broker-1") as ledger:
+            assert (await ledger.transfer(*PAYMENT)).ok
+            with pytest.raises(InvalidInput, match="in use by run_node"):
+                await aio.Cluster(directory=lone, processes=False).__aenter__()
+
+    before = (lone / "cluster.json").read_bytes()
+    asyncio.run(pay())
+    assert (lone / "cluster.json").read_bytes() == before
+
+
+def test_trio_s_entry_points_are_refused_in_asyncio(lone):
+    with sync.run_node(lone) as node:
+        (host, port), keys = node.address, [lone / "keys" / "broker-1.json"]
+        for opening in (
+            run_node(lone),
+            p2pledger.Cluster(1, processes=False),
+            p2pledger.connect(lone),
+            p2pledger.connect(host=host, port=port, genesis=node.genesis, keys=keys),
+            p2pledger.connect_linked(lone),
+            p2pledger.linked_clusters(processes=False),
+        ):
+            with pytest.raises(InvalidInput, match=r"p2pledger\.aio") as refusal:
+                asyncio.run(opening.__aenter__())
+            assert refusal.value.code == "wrong_loop"

@@ -56,7 +56,7 @@ async def connect(
             keypairs = [*map(_keypair, keys), *remote.consortium.member_keys.values()]
             key_files = partial(load_keys, remote.directory)
             ledger = Ledger(client, keypairs, remote.ahead_ms, key_files=key_files, open_wallet=open_wallet)
-            async with _stopping_signers(ledger, keys):
+            async with _stopping_signers(ledger, keys, remote.consortium.node_keys.values()):
                 yield ledger
         return
     keypairs = [_keypair(key) for key in keys]
@@ -79,12 +79,15 @@ async def connect(
 
 
 @asynccontextmanager
-async def _stopping_signers(ledger: Ledger, given: Sequence[object]) -> AsyncIterator[None]:
+async def _stopping_signers(
+    ledger: Ledger, given: Sequence[object], node_keys: Iterable[Keypair] = ()
+) -> AsyncIterator[None]:
     """Stop the programs of the external signers that came from key files. The ``given`` objects are the caller's."""
     try:
         yield
     finally:
-        await stop_signers(keypair for keypair in ledger._keypairs if not any(keypair is each for each in given))
+        loaded = (*ledger._keypairs, *node_keys)
+        await stop_signers(keypair for keypair in loaded if not any(keypair is each for each in given))
 
 
 def _keypair(key: str | Path | Keypair) -> Keypair:

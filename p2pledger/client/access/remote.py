@@ -23,6 +23,7 @@ from p2pledger.client.api.references import with_accounts
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.client.api.wallets import Wallet
 from p2pledger.engine.directory.config import load_config, load_keypair
+from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_named, as_known, asset_text
@@ -151,6 +152,7 @@ class Remote:
         node refuses it, it uses any member's. So does a party that the nodes do not admit, but only in an open network,
         where everybody reads the same.
         """
+        require_trio()
         async with AsyncExitStack() as stack:
             try:
                 client = await stack.enter_async_context(self._session(member, node))

@@ -7,6 +7,17 @@ from contextlib import asynccontextmanager
 
 import trio
 
+from p2pledger.primitives.errors import InvalidInput
+
+
+def require_trio() -> None:
+    """Raise InvalidInput ``wrong_loop`` unless the caller is a Trio task."""
+    try:
+        trio.lowlevel.current_task()
+    except RuntimeError:
+        hint = "Use p2pledger.aio for asyncio, and p2pledger.sync for threads"
+        raise InvalidInput("Trio does not run here", hint=hint, code="wrong_loop") from None
+
 
 @asynccontextmanager
 async def background_tasks() -> AsyncIterator[trio.Nursery]:

@@ -22,6 +22,7 @@ from p2pledger.engine.network.transport import (
     connect,
     open_session,
 )
+from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.deferred import dataclass
@@ -164,6 +165,7 @@ class Connection:
         Raises CannotConnect, or NodeRefused if either side rejects the other. Exceptions of the body are not wrapped in
         groups.
         """
+        require_trio()
         if len(name.encode()) > _MOST_NAME_BYTES:  # it is told by the account of who is called so
             name = account_named(name).hex()
         keypair.unlock()  # A handshake has no time for a prompt.
