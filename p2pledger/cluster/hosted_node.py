@@ -125,7 +125,7 @@ class HostedNode:
         this = ProcessIdentity.of(os.getpid())
         assert this is not None
         key, log = load_keypair(self.config.directory).public_key.hex(), str(self.config.directory / LOG_FILE)
-        node = NodeState(self.config.name, key, "running", self.port, this, log)
+        node = NodeState(self.config.name, key, "running", self.port, this, log, votes=True)
         before = ClusterState.load(self._directory) or ClusterState(
             self.genesis.network_id.hex(), None, ProcessIdentity(0, 0), ()
         )
