@@ -357,9 +357,9 @@ async def test_bad_arguments_are_refused():
 async def test_a_node_stops_calling_itself_under_another_address(caplog):
     with silent_address() as address:
         alias = address.replace("127.0.0.1", "localhost")
-    async with gossip.listen(address, peers=[alias]) as node:
+    async with gossip.listen(address, peers=[alias]):
         await until(lambda: "is not called again" in caplog.text)
-        assert not node._mesh.targets
+    assert caplog.text.count(alias) == 1
 
 
 @pytest.mark.slow

@@ -257,3 +257,11 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
     node.receive_frames([Pong(0)] * has_confirmed)
     node.mesh.handle([SessionClosed(0)], 0, WALL_MS)
     assert ["before confirming" in text for text in node.warnings] == [True] * (has_published and not has_confirmed)
+
+
+def test_an_address_with_the_own_key_is_called_once():
+    node, address = Node(), ("localhost", 7400)
+    node.mesh.targets[address] = Target()
+    assert node.mesh.take_effects(0) == [Dial(*address)]
+    node.mesh.handle([DialFailed(*address, "own_key")], 0, WALL_MS)
+    assert node.mesh.take_effects(60_000) == []
