@@ -156,5 +156,5 @@ async def test_each_entry_arrives_on_an_idle_network_at_any_place_in_an_epoch(tm
         replicate(ledger, Journal(), **CHANNEL, by="bank") as replica,
     ):
         for _ in range(30):
-            await replica.submit(b"", timeout_s=5)
+            await replica.submit(b"")
     assert len({entry.height % 7 for entry in replica.machine.entries}) > 2
