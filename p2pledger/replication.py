@@ -59,7 +59,7 @@ def replicate(
     save_every_s: float = 5.0,
     timeout_s: float = 60.0,
 ) -> AbstractAsyncContextManager[Replica[MachineT]]:
-    """Run a replica of ``machine``, which must be in its initial state, for an ``async with`` block.
+    """Run a replica of ``machine``, a new object in its initial state, for an ``async with`` block.
 
     The block begins when the replica has caught up, within ``timeout_s``. ``by`` is the author of its entries; without
     one it only follows. ``directory`` keeps a snapshot, written every ``save_every_s``. ``start_from`` is the export of
@@ -69,8 +69,7 @@ def replicate(
     A replica that stops cancels the block, which then raises ReplicaStopped, or InvalidInput ``unknown_channel`` or
     ``not_entitled``. Engines other than simplex raise InvalidInput ``wrong_engine``.
     """
-    path = Path(directory) if directory else None
-    settings = Settings(owner, channel, by, path, start_from, witnesses, checkpoint_every, save_every_s, timeout_s)
+    settings = Settings(owner, channel, by, directory, start_from, witnesses, checkpoint_every, save_every_s, timeout_s)
     return open_replica(*_bridged(ledger), machine, settings)
 
 

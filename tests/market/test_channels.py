@@ -6,6 +6,7 @@ import pytest
 
 from p2pledger.engine.application import NoAnswer, NotEntitled
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.retired import RetiredIds
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.features.channels.rules import MAX_CHANNELS
 from p2pledger.market.features.channels.views import log_entries, log_head
@@ -107,6 +108,46 @@ def test_the_rows_are_bounded(world):
 def test_two_entries_cannot_share_a_payment(world):
     both = [Transfer(BOB, ALICE, CASH, 5), entry(), entry()]
     world.refuse("bad_channel", both, "bob", rule="a transaction has at most one entry")
+
+
+def paid(by=BOB, owner=ALICE, name="store", header=b"\xf2key", amount=5):
+    return [AppendEntry(by, owner, name, b"", header), Transfer(by, CAROL, CASH, amount)]
+
+
+def test_an_idempotency_key_pays_once(world):
+    world.refuse("insufficient_free", paid(amount=2**60), "bob")
+    assert len(records_of(world, world.signed(paid(), "bob"), world.signed(paid(amount=6), "bob"))) == 1
+    world.pass_days(40)
+    world.refuse("identifier_used", paid()[::-1], "bob")
+    world.refuse("identifier_used", paid(amount=2**60), "bob")
+    world.do([CloseChannel(ALICE, "store"), OPEN], "alice")
+    world.refuse("identifier_used", paid(), "bob")
+    assert check_invariants(world.version) == []
+
+
+def test_each_author_and_channel_has_its_own_keys(world):
+    world.do([OpenChannel(ALICE, "other", (BOB,)), *paid(by=ALICE)], "alice")
+    world.do(OpenChannel(BOB, "store"), "bob")
+    for operations in (paid(), paid(owner=BOB), paid(name="other"), paid(header=b"\xf2other")):
+        world.do(operations, "bob")
+    assert row(world).count == 3
+
+
+def test_only_a_key_beside_a_payment_is_kept(world):
+    for operations in (paid()[:1], paid(header=b""), paid(header=b"\xf1key")) * 2:
+        world.do(operations, "bob")
+    assert (row(world).count, list(world.books.rows(RetiredIds))) == (6, [])
+
+
+def test_a_key_leaves_the_state_after_the_duplicate_window():
+    world = founded(retention_days=1, duplicate_window_days=3)
+    world.do(OPEN, "alice")
+    world.do(paid(), "bob")
+    world.pass_days(3)
+    world.refuse("identifier_used", paid(), "bob")
+    world.pass_days(2)
+    assert list(world.books.rows(RetiredIds)) == []
+    world.do(paid(), "bob")
 
 
 def test_a_channel_that_is_opened_again_in_one_block_begins_empty(world):

@@ -12,11 +12,9 @@ from typing import Final
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import Intent
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import Feed
-from p2pledger.client.replica.state import COMMAND_ONCE
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
@@ -93,12 +91,9 @@ class Link:
         return transfer
 
     async def append(self, header: bytes, data: bytes, transfers: Sequence[Transfer], timeout_s: float) -> Outcome:
-        """Replicas can drop a repeated entry, but not a repeated payment. So a payment is signed only once."""
+        """The entry comes first, so a repeat is refused for its key, and not for the money that the first has spent."""
         operations = (AppendEntry(self.author, self.owner, self._channel, data, header), *transfers)
-        is_repeatable = transfers and header[:1] == COMMAND_ONCE
-        once = f"entry {(self.identity + self.author + header).hex()}" if is_repeatable else ""
-        digest = digest_of(operations) if once else b""
-        intent = Intent(operations, self.author, self._keypairs, once, digest, fee_age_s=_FEE_AGE_S)
+        intent = Intent(operations, self.author, self._keypairs, fee_age_s=_FEE_AGE_S)
         await self._client.carry_out([intent], timeout_s)
         assert intent.outcome is not None
         if intent.outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.

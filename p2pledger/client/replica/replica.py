@@ -12,13 +12,15 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
+from types import UnionType
 from typing import Final, Generic, Protocol, TypeVar
+from weakref import WeakValueDictionary
 
 import anyio
 
@@ -31,7 +33,6 @@ from p2pledger.client.replica.link import Link, Payment
 from p2pledger.client.replica.state import (
     BARRIER,
     COMMAND,
-    COMMAND_ONCE,
     DIGEST,
     Disagreement,
     ReplicaState,
@@ -43,7 +44,8 @@ from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.market.channels import MAX_DATA_BYTES
+from p2pledger.primitives.market.channels import COMMAND_ONCE, MAX_DATA_BYTES
+from p2pledger.primitives.reasons import Reason
 
 _T = TypeVar("_T")
 MachineT = TypeVar("MachineT", bound=StateMachine)
@@ -54,6 +56,8 @@ _SAVE_SHARE: Final = 0.05
 """The largest share of its time that the event loop spends on saved snapshots."""
 _TIMEOUT_S: Final = 60.0
 _log: Final = logging.getLogger("p2pledger")
+_used_machines: Final = WeakValueDictionary[int, StateMachine]()
+"""By ``id``, because a machine need not be hashable."""
 
 
 class Bridge(Protocol):
@@ -67,12 +71,31 @@ class Settings:
     owner: str
     channel: str
     by: str
-    directory: Path | None
+    directory: str | Path | None
     start_from: bytes
     witnesses: Sequence[str] | None
     checkpoint_every: int
     save_every_s: float
     timeout_s: float
+
+    def __post_init__(self) -> None:
+        for name in ("owner", "channel", "by"):
+            _require_type(name, getattr(self, name), str, "a name")
+        _require_type("directory", self.directory, str | os.PathLike | None, "a path")
+        _require_type("start_from", self.start_from, bytes, "the bytes that export returns")
+        _require_type("checkpoint_every", self.checkpoint_every, int, "an integer")
+        for name in ("save_every_s", "timeout_s"):
+            _require_type(name, getattr(self, name), int | float, "a number")
+        if self.checkpoint_every < 1 or not self.save_every_s > 0:
+            raise InvalidInput("checkpoint_every and save_every_s must be positive", code="usage")
+        names: object = () if self.witnesses is None else self.witnesses
+        if isinstance(names, str) or not isinstance(names, Collection) or any(type(each) is not str for each in names):
+            raise InvalidInput("witnesses must be a list of names", code="usage")
+
+
+def _require_type(name: str, value: object, kind: type | UnionType, wanted: str) -> None:
+    if not isinstance(value, kind):
+        raise InvalidInput(f"{name} must be {wanted}, not {type(value).__name__}", code="usage")
 
 
 @dataclass(slots=True)
@@ -119,17 +142,27 @@ class Replica(Generic[MachineT]):
     ) -> bytes:
         """Append up to 32,768 bytes, and return the result of ``apply`` when this replica has applied them.
 
-        A repeat with the same ``once`` and author returns the first result, at any replica. ``pay`` settles together
-        with the entry, or neither does. Raises Refused, or TimedOut if the entry may still be applied.
+        A repeat with the same ``once`` and author returns the first result, at any replica, and pays nothing. A
+        refused entry does not use its key. ``pay`` settles together with the entry, or neither does. Raises Refused,
+        or TimedOut if the entry may still be applied.
         """
         if type(data) is not bytes or len(data) > MAX_DATA_BYTES:
             raise InvalidInput(f"an entry must be bytes, at most {MAX_DATA_BYTES:,} of them", code="bad_field")
+        _require_type("once", once, str, "a string")
+        _require_type("pay", pay, Payment | None, "a Payment(target, asset, amount)")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
         header = COMMAND_ONCE + key if once else COMMAND + os.urandom(16)
         with self._within(timeout_s, "the entry was not applied", "It may still be: repeat the call with once"):
             self._require_author()
             transfers = [await self._bridge(partial(self._link.transfer_of, pay))] if pay else []
             result = self._state.result_of(self._link.author, header) or await self._append(header, data, transfers)
+        if result is None:
+            raise InvalidInput(
+                f"{once!r} was used for an earlier payment, so this call has paid nothing",
+                why="its result is no longer remembered, or the channel was closed and opened again",
+                hint="Give each entry its own idempotency key",
+                code="name_reused",
+            )
         if result.fingerprint != fingerprint_of(data, transfers):
             raise name_reused(once)
         return result.value
@@ -151,6 +184,7 @@ class Replica(Generic[MachineT]):
 
     async def wait_for(self, position: int, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
         """Return the machine once it has reached a position, such as another replica's. Raises TimedOut."""
+        _require_type("position", position, int, "an integer")
         with self._within(timeout_s, f"position {position:,} was not reached"):
             await self._until(lambda: self.position >= position)
         return self.machine
@@ -171,6 +205,7 @@ class Replica(Generic[MachineT]):
 
     @contextmanager
     def _within(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
+        _require_type("timeout_s", timeout_s, int | float, "a number")
         with anyio.move_on_after(timeout_s) as scope:
             yield
         if scope.cancelled_caught:
@@ -182,22 +217,20 @@ class Replica(Generic[MachineT]):
             await self._advanced.wait()
         self._require_running()
 
-    async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result:
-        """Only the verified feed confirms an entry. The node's word counts only for a refusal."""
+    async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result | None:
+        """Only the verified feed confirms an entry. The node's word counts only for a refusal.
+
+        Return None if the key has paid before, and the replica has no result for it.
+        """
         self._require_running()
         waiters = self._waiters.setdefault(header, [])
         waiters.append(waiter := _Waiter())
         try:
             outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
-            if waiter.result is None:
+            if outcome.reason is Reason.IDENTIFIER_USED:  # The entry that paid is in that block or an earlier one.
+                await self._until(lambda: waiter.result is not None or self._height >= outcome.height)
+            elif waiter.result is None:
                 outcome.check()
-                if transfers and header[:1] == COMMAND_ONCE and outcome.height <= self._height:  # From the outbox.
-                    raise InvalidInput(
-                        f"this idempotency key was used for a payment at height {outcome.height:,}",
-                        why="its result is no longer remembered, or the channel was closed and opened again",
-                        hint="Give each entry its own idempotency key",
-                        code="name_reused",
-                    )
                 await waiter.done.wait()
         finally:
             waiters.remove(waiter)
@@ -205,7 +238,6 @@ class Replica(Generic[MachineT]):
                 del self._waiters[header]
         if waiter.result is None:
             self._require_running()
-        assert waiter.result is not None
         return waiter.result
 
     def _stop(self, failure: Exception) -> None:
@@ -348,18 +380,28 @@ def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
     return position
 
 
+def _claim(machine: StateMachine) -> None:
+    """A replica begins with the first entry, so a machine that another has used would apply entries twice."""
+    for name in ("apply", "snapshot", "restore"):
+        if not callable(getattr(machine, name, None)):
+            raise InvalidInput(f"the state machine has no method {name}", code="usage")
+    if id(machine) in _used_machines:
+        hint = "Create a new one for each call. To keep its state, pass directory or start_from"
+        raise InvalidInput("this state machine was passed to replicate before", hint=hint, code="usage")
+    try:
+        _used_machines[id(machine)] = machine
+    except TypeError:
+        hint = "Add '__weakref__' to its __slots__, or weakref_slot=True to its dataclass"
+        raise InvalidInput("the state machine must allow weak references", hint=hint, code="usage") from None
+
+
 @asynccontextmanager
 async def open_replica(
     ledger: Ledger, bridge: Bridge, machine: MachineT, settings: Settings
 ) -> AsyncIterator[Replica[MachineT]]:
-    for name in ("apply", "snapshot", "restore"):
-        if not callable(getattr(machine, name, None)):
-            raise InvalidInput(f"the state machine has no method {name}", code="usage")
-    if settings.checkpoint_every < 1 or not settings.save_every_s > 0:
-        raise InvalidInput("checkpoint_every and save_every_s must be positive", code="usage")
-    if isinstance(settings.witnesses, str):
-        raise InvalidInput("witnesses is a list of names, not one name", code="usage")
-    directory, deadline_s = settings.directory, anyio.current_time() + settings.timeout_s
+    _claim(machine)
+    directory = Path(settings.directory) if settings.directory else None
+    deadline_s = anyio.current_time() + settings.timeout_s
     path = directory and directory / SNAPSHOT_FILE
     with ExitStack() as opened:
         if directory is not None:

@@ -19,9 +19,9 @@ from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFai
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
+from p2pledger.primitives.market.channels import COMMAND_ONCE
 
 COMMAND: Final = b"\xf1"
-COMMAND_ONCE: Final = b"\xf2"
 BARRIER: Final = b"\xf3"
 DIGEST: Final = b"\xf4"
 KEYS_OF_AUTHOR: Final = 10_000

@@ -76,6 +76,17 @@ def require_not_retired(books: Books, identifier: bytes) -> None:
         raise Refused(Reason.IDENTIFIER_USED, "by a retired record")
 
 
+def use_identifier(books: Books, place: BlockContext, identifier: bytes) -> None:
+    """Remember the identifier of something that has no row, or refuse its repeat with ``identifier_used``.
+
+    Without retention there is no horizon, and the identifier stays.
+    """
+    day = RetiredIds.find(books, identifier[: RetiredIds.key_width])
+    if day is not None and int.from_bytes(day, "big") >= horizon_day(books):
+        raise Refused(Reason.IDENTIFIER_USED)
+    remember(books, place, identifier)
+
+
 def require_in_window(books: Books, day: int) -> None:
     """Refuse a new record with ``before_window`` if it is too old to be checked for a duplicate."""
     if day < (horizon := horizon_day(books)):

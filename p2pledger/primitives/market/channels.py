@@ -17,6 +17,8 @@ MAX_NAME_BYTES: Final = 48
 MAX_DATA_BYTES: Final = 32_768
 MAX_MEMBERS: Final = 32
 """Of the writers, and of the readers."""
+COMMAND_ONCE: Final = b"\xf2"
+"""The first byte of a header that is an idempotency key."""
 
 _Name: TypeAlias = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
 _Members: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
@@ -61,7 +63,7 @@ class AppendEntry(Operation):
     data: Annotated[bytes, f.Blob("data", 0, MAX_DATA_BYTES)]
     """The entry's content, which the ledger does not interpret."""
     header: Annotated[bytes, f.Blob("header", 0, 64)] = b""
-    """Further bytes for readers. Replicas use them for idempotency keys and checkpoints."""
+    """Further bytes for readers. If the first is f2, they are an idempotency key, with which the author pays once."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Replicas through the public interface, on real nodes in this process."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 import trio
@@ -8,8 +9,10 @@ import trio
 import p2pledger
 from p2pledger import Refused, Transfer, aio, asset_id, sync
 from p2pledger.client.replica import feed
+from p2pledger.client.replica.link import Link
 from p2pledger.client.replica.replica import SNAPSHOT_FILE
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.reasons import Reason
 from p2pledger.replication import (
     Disagreement,
     Diverged,
@@ -122,15 +125,81 @@ async def test_an_entry_and_its_payment_settle_together(ledger, channel):
     assert (await ledger.holdings("broker-2"))[CASH] == before - 3
 
 
-async def test_a_paid_key_of_an_earlier_channel_is_refused_at_once(ledger, channel):
+@pytest.mark.parametrize("amount", [5, 6])
+async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, channel, monkeypatch, amount):
+    read, append, is_refused, feeds = feed.Feed.read, Link.append, trio.Event(), []
+
+    async def read_late(self):
+        feeds.append(self)
+        page = await read(self)
+        if page.entries and self is feeds[0]:  # That of the lagging replica.
+            await is_refused.wait()
+        return page
+
+    async def append_and_release(*arguments):
+        outcome = await append(*arguments)
+        assert outcome.reason is Reason.IDENTIFIER_USED
+        is_refused.set()
+        return outcome
+
+    monkeypatch.setattr(feed.Feed, "read", read_late)
+    before = (await ledger.holdings("broker-2"))[CASH]
+    async with (
+        p2pledger.connect(cluster.directory) as other,
+        replicate(other, Journal(), **channel, by="broker-2") as lagging,
+    ):
+        async with replicate(ledger, Journal(), **channel, by="broker-2") as first:
+            assert await first.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 5)) == b"1"
+        monkeypatch.setattr(Link, "append", append_and_release)
+        with nullcontext() if amount == 5 else pytest.raises(InvalidInput, match="'T' was signed for something else"):
+            assert await lagging.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, amount)) == b"1"
+        assert lagging.machine.lines == [b"ticket"]
+    assert (await ledger.holdings("broker-2"))[CASH] == before - 5
+
+
+async def test_a_refused_payment_does_not_use_its_key(ledger, channel):
+    async with replicate(ledger, Journal(), **channel, by="broker-3") as replica:
+        too_dear = Payment("broker-1", CASH, (await ledger.holdings("broker-3"))[CASH] + 1)
+        for key in ("changed", "funded"):
+            with pytest.raises(Refused, match="free"):
+                await replica.submit(b"", once=key, pay=too_dear)
+        assert await replica.submit(b"", once="changed", pay=Payment("broker-1", CASH, 1)) == b"1"
+        (await ledger.transfer("broker-1", "broker-3", CASH, 2)).check()
+        assert await replica.submit(b"", once="funded", pay=too_dear) == b"2"
+
+
+async def test_a_machine_serves_one_replica(ledger, channel):
+    class Slotted:
+        __slots__ = ()
+        apply = snapshot = restore = bytes
+
+    async with replicate(ledger, machine := Journal(), **channel, by="broker-2") as replica:
+        await replica.submit(b"a")
+    for refused, why in ((machine, "passed to replicate before"), (Slotted(), "weak references")):
+        with pytest.raises(InvalidInput, match=why):
+            async with replicate(ledger, refused, **channel):
+                pass
+    assert machine.lines == [b"a"]
+
+
+async def test_bad_arguments_of_submit_are_named(ledger, channel):
+    async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
+        for name, value in (("once", 5), ("pay", ("broker-1", CASH, 1)), ("pay", ()), ("timeout_s", "1")):
+            with pytest.raises(InvalidInput, match=f"{name} must be"):
+                await replica.submit(b"", **{name: value})
+        assert await replica.submit(b"") == b"1"
+
+
+@pytest.mark.slow
+async def test_a_paid_key_of_an_earlier_channel_is_refused(ledger, channel):
     async def buy():
         async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
-            await replica.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 1), timeout_s=5)
+            await replica.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 1))
 
     await buy()
     (await ledger.market.close_channel(**channel)).check()
     (await ledger.market.open_channel(**channel, writers=WRITERS)).check()
-    with pytest.raises(InvalidInput) as raised:
+    with pytest.raises(InvalidInput, match="'T' was used for an earlier payment") as raised:
         await buy()
     assert raised.value.code == "name_reused"
 
@@ -291,6 +360,11 @@ async def test_a_restore_stops_only_the_replicas_whose_entries_it_undoes(tmp_pat
         ({"by": "broker-4"}, "unknown_channel"),
         ({"checkpoint_every": 0}, "usage"),
         ({"witnesses": "broker-1"}, "usage"),
+        ({"witnesses": [5]}, "usage"),
+        ({"start_from": "x.snap"}, "usage"),
+        ({"directory": 5}, "usage"),
+        ({"channel": b"store"}, "usage"),
+        ({"timeout_s": None}, "usage"),
     ],
 )
 async def test_bad_arguments_are_named(ledger, channel, changes, code):

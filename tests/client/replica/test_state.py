@@ -3,7 +3,8 @@
 import pytest
 
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
-from p2pledger.client.replica.state import BARRIER, COMMAND_ONCE, DIGEST, KEYS_OF_AUTHOR, ReplicaState
+from p2pledger.client.replica.state import BARRIER, DIGEST, KEYS_OF_AUTHOR, ReplicaState
+from p2pledger.primitives.market.channels import COMMAND_ONCE
 from tests.client.replica.journal import Journal
 
 ALICE, BOB = b"a" * 32, b"b" * 32

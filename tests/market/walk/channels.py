@@ -17,8 +17,10 @@ def draw(room, kind):
     owner, name, writers = room.pick(there)
     if kind is AppendEntry:
         by = room.person() if room.one_in(5) else room.pick((owner, *writers))
-        entry = AppendEntry(by, owner, name, room.salt() * room.dice.below(3), room.pick((b"", b"header")))
-        drawn += [room.transfer()] * room.one_in(3) + [entry] * (1 + room.one_in(12))
+        # A key has its day, because a repeat after the duplicate window would end the twin without retention.
+        header = room.pick((b"", b"header", *[b"\xf2%d" % room.today] * 3))
+        entry = AppendEntry(by, owner, name, room.salt() * room.dice.below(3), header)
+        drawn += [room.transfer()] * room.one_in(2) + [entry] * (1 + room.one_in(12))
     elif kind is CloseChannel:
         drawn.append(CloseChannel(owner, name))
     if room.one_in(10):

@@ -18,3 +18,4 @@ def test_the_walk_meets_all_of_the_channels():
     wanted = {*map(operation_name, CHANNEL_OPERATIONS), "bad_channel", "unknown_channel"}
     assert not wanted & {line.split()[-1] for line in walker.tally.missing()}
     assert walker.tally.others["entries with payments"]
+    assert walker.tally.others["repeated payments"]

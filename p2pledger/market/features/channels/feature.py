@@ -44,6 +44,6 @@ CHANNELS: Final = Feature(
     statement=_NO_UNITS,
     exposure=_NO_UNITS,
     cash_ladder=_NO_UNITS,
-    retention=NotApplicable("entries are not in the state, and a channel is deleted when it is closed"),
+    retention=NotApplicable("closing deletes a channel, and the keys of paid entries expire as retired identifiers"),
     reorganisation=_NO_UNITS,
 )

@@ -4,6 +4,9 @@ A name belongs to its owner, so nobody can take another party's. Only the owner'
 spoil a channel. Each party has a bounded number of rows, and a row does not grow with its entries.
 
 A transaction has one entry at most. Otherwise two entries, perhaps of different channels, could claim the same payment.
+
+Replicas can drop a repeated entry, but cannot undo its payment. So the ledger remembers the idempotency keys of paid
+entries. They outlive the channel, so that its owner cannot make a repeat pay again by reopening it.
 """
 
 from __future__ import annotations
@@ -15,10 +18,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import party_named
+from p2pledger.market.conditions.retired import use_identifier
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after, record_of
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.market.channels import AppendEntry, CloseChannel, OpenChannel
+from p2pledger.primitives.market.channels import COMMAND_ONCE, AppendEntry, CloseChannel, OpenChannel
+from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -64,9 +70,9 @@ class AppendEntryRule:
 
     who may     the channel's owner and its writers
     signed by   by
-    needs       an open channel; no other entry in the transaction
-    changes     the channel's count and running hash
-    refuses     not_permitted, bad_channel, unknown_channel
+    needs       an open channel; no other entry in the transaction; beside a transfer, no idempotency key that has paid
+    changes     the channel's count and running hash; a key beside a transfer is kept for the duplicate window
+    refuses     not_permitted, bad_channel, unknown_channel, identifier_used
     """
 
     def must_sign(self, books: Books, operation: AppendEntry) -> Iterator[bytes]:
@@ -83,6 +89,9 @@ class AppendEntryRule:
         # One refusal for both, so that strangers cannot probe for names in a closed network.
         if row is None or operation.by not in (operation.owner, *row.writers):
             raise Refused(Reason.UNKNOWN_CHANNEL)
+        if operation.header.startswith(COMMAND_ONCE) and any(isinstance(each, Transfer) for each in operations):
+            subject = operation.owner + operation.channel.encode() + b"\0" + operation.header
+            use_identifier(books, place, object_id(operation.code, operation.by, subject))
         record = record_of(operation, place.height, place.time_ms, transaction, operations)
         if row.last_height != place.height:
             row = replace(row, last_height=place.height, previous_height=row.last_height)
