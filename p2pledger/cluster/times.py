@@ -37,6 +37,8 @@ def moment_ms(when: str | timedelta | date, *, or_duration: bool = True) -> int:
     try:
         if text.isdecimal():
             raise ValueError("it has no unit" if or_duration else "it is a plain number")
+        if re.match(r"[0-9]{4}-", text) and text < "1970":
+            return 0  # The caller knows its range.
         return read_time(text) if ":" in text else read_day(text) * DAY_MS
     except ValueError as error:
         what = f"{text[:80]!r} is not a {'duration' if or_duration else 'date'} or a time"

@@ -41,7 +41,7 @@ async def mixed(setup):
             yield Request.of("trade", seller=ann, buyer=bob, security=bond, quantity=1, price=f"0.10 {money}")
             yield Request.of("issue", asset=bond, target=bob, amount=10)
             yield Request.of("transfer", **payment, amount=1, bad_signature=True)
-            yield Request.of("transfer", **payment, amount=1, signed_by=[bob], expect=Reason.UNAUTHORISED)
+            yield Request.of("transfer", **payment, amount=1, signed_by=[bob], expect="unauthorised")
             yield Request([Transfer(bytes.fromhex(ann), bytes.fromhex(bob), asset_id("USD@NONE"), 1)])
     finally:
         await setup.do("transfer", source=ann, target="broker-1", asset="CNY@ICBC", amount=7)
@@ -74,6 +74,20 @@ async def misspelt(setup):
 async def wrong_type(setup):
     while True:
         yield Request(["transfer"])
+
+async def flat(setup):
+    while True:
+        yield Request(("transfer", PAYMENT))
+
+async def unheard_of(setup):
+    while True:
+        yield Request.of("transfer", **PAYMENT, expect="insufficient_fre")
+
+async def no_yield(setup):
+    return []
+
+def not_async(setup):
+    yield
 
 async def refused(setup):
     await setup.do("transfer", **PAYMENT | {"amount": 10**12})
@@ -214,6 +228,12 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         (("--workload", "mine.py:misspelt"), "request 1 of mine.py:misspelt"),
         (("--workload", "mine.py:wrong_type"), "this request is not valid"),
         (("--workload", "mine.py:refused"), "insufficient_free"),
+        (("--workload", "mine.py:flat"), "it needs a list of operations"),
+        (("--workload", "mine.py:unheard_of"), "Did you mean insufficient_free"),
+        (("--workload", "mine.py:no_yield"), "has no 'yield'"),
+        (("--workload", "mine.py:not_async"), "async def NAME(setup)"),
+        (("--workload", "mine.py"), "mine.py:FUNCTION"),
+        (("--workload", "zzzzzz"), "dvp, transfers, hot-account, tape:FOLDER"),
         (("--workload", "market"), "needs its own cluster"),
         (("--workload", "dpv"), "no workload is called"),
         (("--generator", "2"), "2/4"),

@@ -9,6 +9,7 @@ import trio
 import p2pledger as library
 from p2pledger import sync
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.operations import NAMES, Names, joined_lists, value_of
 from p2pledger.replication import replicate
 from tests.client.replica.journal import Journal
 
@@ -39,13 +40,17 @@ def test_only_members_write_and_read_a_channel(p2pledger, tmp_path):
         shutil.copytree(folder / "keys", keys)
         assert p2pledger("network", "readers", "close", "--directory", folder).code == 0
         named = "--owner broker-1 --channel store"
-        assert run("broker-1", f"open {named} --writers broker-2 --readers broker-3").code == 0
-        assert run("broker-2", f"append --by broker-2 {named} --data {b'hello'.hex()}").code == 0
+        assert run("broker-1", f"open {named} --writers broker-2 --writers ICBC,CCDC --readers broker-3").code == 0
+        assert "with --text" in run("broker-2", f"append --by broker-2 {named} --data hello").talk
+        assert run("broker-2", f"append --by broker-2 {named} --data 00 --text hello").code == 2
+        assert run("broker-2", f"append --by broker-2 {named} --text 你好").code == 0
         assert run("broker-3", f"append --by broker-3 {named} --data 00").code == 1
         for member, by in ("broker-2", "broker-2"), ("broker-3", ""):
             as_only(member)
-            assert trio.run(replicated, member, by) == [b"hello", b"\x00library"]
-        assert "broker-2" in run("broker-3", "list broker-1 --as broker-3").data
+            assert trio.run(replicated, member, by) == ["你好".encode(), b"\x00library"]
+        listed = run("broker-3", "list broker-1 --as broker-3").data
+        assert all(writer in listed for writer in ("broker-2", "ICBC", "CCDC"))
+        assert "你好" in run("broker-3", "entries broker-1 store --as broker-3 --csv").data
         assert "\\x00library" in run("broker-3", "entries broker-1 store --as broker-3").data
         [last] = json.loads(run("broker-3", "entries broker-1 store --as broker-3 --last 1 --json").data)["entries"]
         assert (last["position"], last["data"]) == (2, b"\x00library".hex())
@@ -58,3 +63,18 @@ def test_only_members_write_and_read_a_channel(p2pledger, tmp_path):
 
         assert run("broker-1", f"close {named}").code == 0
         assert json.loads(run("broker-1", "list broker-1 --as broker-1 --json").data)["lines"] == []
+
+
+@pytest.mark.parametrize(
+    ("operation", "name", "texts", "count"),
+    [
+        ("open_channel", "writers", ["a", "", "b,Smith, Jones"], 3),
+        ("open_channel", "writers", ['["a"]', "b"], 2),
+        ("instruct", "legs", ["a,b,CNY@ICBC,1 units", "b,a,CNY@ICBC,2 units;a,b,CNY@ICBC,3 units"], 3),
+        ("set_calendar", "early_closes", ["2026-12-24 12:30, 2026-12-30 12:30", "2026-12-31 12:30"], 3),
+    ],
+)
+def test_repeated_list_options_add_up(operation, name, texts, count):
+    [field] = [each for each in NAMES[operation].form if each.name == name]
+    names = Names({each: each.encode().ljust(32) for each in ("a", "b", "Smith, Jones")})
+    assert len(value_of(field, joined_lists(field, texts), names)) == count

@@ -24,6 +24,7 @@ def test_a_cluster_of_the_past_grows_and_is_restored(p2pledger, tmp_path):
         assert "the seat of Alpha begins at 101" in run("cluster", "add", "Alpha").talk
         added = run("cluster", "add", "Watch", "--observer", "--json")
         assert nodes(added) == [("CCDC", "validator", True), ("Alpha", "validator", True), ("Watch", "observer", False)]
+        assert all(node["height"] > 100 for node in added.values["nodes"])
         shown = run("cluster", "ps")
         assert "warning" not in shown.talk
         assert "behind this machine's, at 2020-03-02" in shown.talk

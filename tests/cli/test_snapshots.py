@@ -21,6 +21,7 @@ def test_a_cluster_goes_back_to_a_snapshot(p2pledger: Command, tmp_path: Path) -
     assert p2pledger("cluster", "up", "--detach", "--no-explorer", "-n", 1, "--seed", 7, *place).code == 0
     try:
         opening = held()
+        assert p2pledger("cluster", "fault", "loss", "CCDC", 5, *place).code == 0
         [taken] = p2pledger("cluster", "snapshot", "opening", "--json", *place).values["snapshots"]
         assert (taken["name"], taken["height"] > 0, taken["size_bytes"] > 0) == ("opening", True, True)
         assert p2pledger("tx", "transfer", "broker-1", "broker-2", SHARE, 100, *place).code == 0
@@ -29,9 +30,12 @@ def test_a_cluster_goes_back_to_a_snapshot(p2pledger: Command, tmp_path: Path) -
         assert "CCDC" in p2pledger("cluster", "restore", "opening", *place).data
         assert held() == opening
     finally:
-        p2pledger("cluster", "down", *place)
+        down = p2pledger("cluster", "down", *place)
 
-    assert "will start from 'opening'" in p2pledger("cluster", "restore", "opening", *place).talk
+    assert "faults end with the cluster: loss CCDC 5 %" in down.talk
+    restored = p2pledger("cluster", "restore", "opening", *place)
+    assert "will start from 'opening'" in restored.talk
+    assert "(loss CCDC 5 %), restore it again" in restored.talk
     assert p2pledger("cluster", "up", "--detach", "--no-explorer", *place).code == 0
     try:
         assert held() == opening

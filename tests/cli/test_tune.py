@@ -66,8 +66,9 @@ def test_it_reports_in_words_in_json_and_on_a_page(tune, p2pledger):
         ("--network missing.toml", 2, "cannot be read"),
         ("--set batch_delay=5", 2, "Did you mean batch_delay_ms?"),
         ("--set block_bytes=5", 3, "limits are inconsistent"),
-        ("--from nowhere", 3, "there is no cluster here"),
-        ("--from nowhere.json", 3, "network file"),
+        ("--from nowhere", 3, "no such file or directory"),
+        ("--from nowhere.json", 3, "no such file or directory"),
+        (f"--from {__file__}", 3, "this file is not a genesis"),
         ("--set block_bytes=999999 --set block_interval_ms=5 --set batch_delay_ms=5", 2, "nothing to search"),
     ],
 )

@@ -60,3 +60,9 @@ async def test_the_date_is_kept_through_restarts_snapshots_and_advances(tmp_path
 async def test_a_lone_producer_makes_no_block_by_the_machines_clock():
     async with Cluster(1, engine="poa", overrides={"slot_ms": 50}, start="2012-12-21", processes=False) as cluster:
         assert await today(cluster) == "2012-12-21"
+
+
+@pytest.mark.parametrize("start", ["1960-01-01", "1960-01-01T09:00Z", "1970-06-01", "2300-01-01"])
+def test_a_start_out_of_range_gives_the_range(start):
+    with pytest.raises(InvalidInput, match="between 1971-01-01 and 2200-01-01"):
+        Cluster(1, start=start)

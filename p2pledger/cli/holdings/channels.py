@@ -50,6 +50,8 @@ def entries(
 ) -> None:
     """List the newest entries of a channel, after verifying all of them against the validators' certificates.
 
+    If the nodes have pruned the first entries, the others are listed unverified, with a warning.
+
     \b
     Example: p2pledger party channel entries broker-1 store
     """
@@ -58,25 +60,30 @@ def entries(
 
     from p2pledger.client.api.client import Client
     from p2pledger.client.light.client import LightClient
-    from p2pledger.client.replica.entries import Cursor
+    from p2pledger.client.replica.entries import Cursor, EntriesPruned
     from p2pledger.client.replica.feed import Feed
 
-    async def read(client: Questions, names: Names) -> deque[Entry]:
+    async def read(client: Questions, names: Names) -> tuple[list[Entry], bool]:
         assert isinstance(client, Client)
         found: deque[Entry] = deque(maxlen=last)
         light, account = LightClient(client.genesis), account_named_by(names, owner)
         with closing(Feed(client, light, account, channel, Cursor())) as feed:
             while True:
-                page = await feed.read()
+                try:
+                    page = await feed.read()
+                except EntriesPruned:
+                    return await feed.read_unverified(last), False
                 found.extend(entry for entry, _ in page.entries)
                 if page.is_last:
-                    return found
+                    return list(found), True
 
-    lines, names = query.read(read)
+    (lines, is_verified), names = query.read(read)
+    if not is_verified:
+        say("warning: earlier entries have been pruned, so the remaining ones cannot be verified")
     if query.as_json:
         # ``plain_of`` would take 16 bytes for the name of an asset.
         plain = [plain_of(line) | {"data": line.data.hex(), "header": line.header.hex()} for line in lines]
-        emit("p2pledger.channel_entries/1", {"entries": plain})
+        emit("p2pledger.channel_entries/1", {"entries": plain, "verified": is_verified})
         return
     print_list(
         lines,
@@ -85,7 +92,8 @@ def entries(
         ("author", lambda line: who_text(names, line.author)),
         (">transfers", lambda line: len(line.transfers)),
         ("transaction", lambda line: short_id(line.transaction)),
-        ("data", lambda line: repr(line.data)[2:-1]),
+        ("data", lambda line: line.data.decode(errors="backslashreplace")),
         is_quiet=True,
     )
-    say(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")
+    if is_verified:
+        say(f"{len(lines):,} of {counted(lines[-1].position if lines else 0, 'entry', 'entries')}, verified")

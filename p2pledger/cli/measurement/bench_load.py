@@ -51,7 +51,7 @@ def load(
     ] = "dvp",
     nodes: Annotated[
         list[str] | None,
-        typer.Option("--node", help="A node to send to; repeatable. Default: the institution's, or all of a cluster."),
+        typer.Option("--node", help="A node to send to; repeatable. Default: one's own, or a cluster's validators."),
     ] = None,
     seconds: SecondsOption = 20.0,
     warmup: WarmupOption = 3.0,

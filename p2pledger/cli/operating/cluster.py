@@ -504,11 +504,14 @@ def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> N
 
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.control import request, running_state
+    from p2pledger.client.access.remote import heights_of
 
     load_genesis(directory)
     timeout_s = 90.0 + details.get("timeout_s", 0.0)
     note = trio.run(partial(request, directory, do, node, timeout_s=timeout_s, details=details, on_progress=say))
-    _show(running_state(directory), directory, as_json, {})
+    state = running_state(directory)
+    answering = replace(state, nodes=tuple(node for node in state.nodes if node.state == "running"))
+    _show(state, directory, as_json, trio.run(heights_of, directory, answering))
     if note:
         say(note)
 
@@ -540,6 +543,8 @@ def down(
         if state.supervisor.is_alive:
             ended = [name for name, process in processes if process.is_alive]
             trio.run(request, directory, "down")
+            if state.faults:
+                say(f"these faults end with the cluster: {'; '.join(state.faults)}")
         else:
             for node in state.leftovers:
                 assert node.process is not None

@@ -60,13 +60,14 @@ def restore(
 
     Everything after the snapshot is lost. A single node cannot be restored, because it would contradict its own votes.
     Nodes that were added later leave the cluster. It is refused if the network has nodes that the cluster does not run.
-    Connected programs should reconnect.
+    Connected programs should reconnect. The clocks get the snapshot's offset from the machine's clock, not its time.
+    Only a running cluster gets the snapshot's faults.
 
     \b
     Example: p2pledger cluster restore opening
     """
     from p2pledger.client.access.directory import ClusterState, refuse_institution
-    from p2pledger.cluster.snapshots import restore_at_rest
+    from p2pledger.cluster.snapshots import restore_at_rest, world_of
 
     refuse_institution(directory)
     state = ClusterState.load(directory)
@@ -76,6 +77,8 @@ def restore(
     restore_at_rest(directory, name)
     _show(directory, as_json)
     say(f"The cluster is not running. It will start from {name!r}")
+    if faults := "; ".join(world_of(directory, name)[1].faults.sentences()):
+        say(f"A cluster starts without faults. To get the snapshot's ({faults}), restore it again after 'cluster up'")
 
 
 def _show(directory: Path, as_json: bool) -> None:

@@ -10,6 +10,7 @@ Commands are generated on lookup, so that ``p2pledger --help`` does not load the
 from __future__ import annotations
 
 import inspect
+import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
@@ -27,6 +28,7 @@ from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import Sending, finish
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
@@ -74,6 +76,9 @@ ZoneOption: Final = typer.Option(
     help="A time zone such as Europe/Berlin, instead of --utc-offset and --offset-changes. Its daylight "
     "saving changes are written into the calendar, as many as fit.",
 )
+
+_APPEND: Final = "append_entry"
+TextOption: Final = typer.Option("--text", metavar="TEXT", help="The entry's content as text, instead of --data.")
 
 DraftFileOption = Annotated[
     Path | None,
@@ -124,19 +129,31 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     """
     from p2pledger.client.api.zones import ZONED
     from p2pledger.primitives.notation.meanings import placeholder
-    from p2pledger.primitives.notation.operations import NAMES, may_be_left_out
+    from p2pledger.primitives.notation.operations import NAMES, joined_lists, may_be_left_out
+    from p2pledger.primitives.schema.forms import ListOf
 
     name, kind = operation.replace("_", "-"), NAMES[operation]
+    lists = {item.name: item for item in kind.form if isinstance(item, ListOf)}
 
     def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
-        fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value is not None}
-        send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units)
+        fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
+        fields |= {key: joined_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
+        if "text" in fields and operation == _APPEND:
+            if "data" in fields:
+                raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")
+            fields["data"] = os.fsencode(fields.pop("text")).hex()
+        try:
+            send_operation(name, fields, sign, **asdict(sending), whole_units=whole_units)
+        except InvalidInput as error:
+            if operation == _APPEND and error.code == "bad_field" and "data" in error.what and given[_FIELD + "data"]:
+                error.hint = "--data takes hexadecimal digits. Give text with --text"
+            raise
 
     parameters = []
     has_zone = operation == ZONED
-    if has_zone:
-        asked = Annotated[str | None, ZoneOption]
-        named = inspect.Parameter(_FIELD + "zone", inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
+    if operation in (ZONED, _APPEND):
+        extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
+        named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
         parameters.append(named)
     for item in kind.form:
         may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
@@ -144,12 +161,13 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
         option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
+        taken: Any = list[str] if item.name in lists else str
         parameters.append(
             inspect.Parameter(
                 _FIELD + item.name,
                 inspect.Parameter.KEYWORD_ONLY,
                 default=None if may_lack else inspect.Parameter.empty,
-                annotation=Annotated[str | None if may_lack else str, option],
+                annotation=Annotated[taken | None if may_lack else taken, option],
             )
         )
     has_draft = any(item.name == "draft" for item in kind.form)
@@ -159,6 +177,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
     used = {placeholder(item).removesuffix(",...") for item in kind.form}
     epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
+    if lists:
+        epilog = f"A list option may be repeated, and its items add up. {epilog}"
     if operation == "set_book":
         epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
     single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(command(run))
@@ -217,7 +237,6 @@ def send_operation(
     whole_units: bool = False,
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft."""
-    import os
     import time
     from dataclasses import replace
 
@@ -230,7 +249,6 @@ def send_operation(
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.outcomes import object_of
     from p2pledger.client.api.zones import with_offsets
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.notation.operations import operation_of
 
@@ -317,7 +335,6 @@ async def _signing(
 ) -> tuple[bytes, list[Keypair]]:
     """Who pays, and the keys that sign: those named, or of all accounts that have to, as far as they are here."""
     from p2pledger.client.api.ledger import signed_by
-    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.escrow import FulfilEscrow
 
     keys = remote.consortium.member_keys

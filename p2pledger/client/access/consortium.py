@@ -315,4 +315,7 @@ def load_genesis(directory: Path) -> Genesis:
         why = error.strerror or str(error)
         raise BadConfiguration("the genesis cannot be read", where=str(path), why=why, code="unreadable") from None
     except PeerFault as fault:
+        if path.suffix != ".bin":
+            hint = f"Name a network's directory, or its {GENESIS_FILE}"
+            raise BadConfiguration("this file is not a genesis", where=str(path), hint=hint) from None
         raise BadConfiguration("the genesis is damaged", where=str(path), why=str(fault)) from None

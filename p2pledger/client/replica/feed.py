@@ -11,9 +11,9 @@ and about a third of them or more refuse.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, deque
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from math import inf
 from tempfile import SpooledTemporaryFile
@@ -109,6 +109,21 @@ class Feed:
             entries.append(self._cursor.after(record, self._row.opened_height))
             self._cursor = entries[-1][1]
         return Page(entries, self._row.writers, self._cursor.position == self._row.count, self._height)
+
+    async def read_unverified(self, limit: int) -> list[Entry]:
+        """Return the newest entries that the client's node has kept. The running hash cannot vouch for them."""
+        place, found = (0, 0), deque[Entry](maxlen=limit)
+        answer, _ = await self._ask(self._client, place, PATIENCE_S)
+        _, row = await self._certified_row(self._client, answer)
+        while True:
+            if answer.first_height > place[0]:  # Pruning may have left a gap.
+                found.clear()
+            page = (Cursor().after(record, row.opened_height)[0] for record in answer.entries)
+            found.extend(entry for entry in page if entry.height <= row.last_height)
+            following = answer.next_height, answer.next_skip
+            if following <= place or following[0] > row.last_height:
+                return [replace(entry, position=at) for at, entry in enumerate(found, row.count - len(found) + 1)]
+            answer, _ = await self._ask(self._client, place := following, PATIENCE_S)
 
     async def watch(self) -> NoReturn:
         """Ask the other nodes in turn for a certified height, and leave a node that does not reach it in time."""

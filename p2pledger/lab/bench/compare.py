@@ -57,6 +57,8 @@ _LOAD: Final = dict.fromkeys(("workload", "seconds", "warmup_s", "limit_s")) | {
 """The fields in which the plans must be equal, with their values in results that were stored without them."""
 _LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
 _FAILED: Final = "failed_share"
+_EXPECTED: Final = "expected_share"
+"""The refusals among the transactions that ended as the workload expected. Throughput does not count them."""
 _FLAGS: Final = ("saturated", "sustained")
 """They have a line only where the two rows disagree."""
 _WEIGHTS: Final = {"p99_ms": 0.5, _FAILED: 0.5} | dict.fromkeys(_FLAGS, 0.2)
@@ -162,12 +164,13 @@ def _check(before: Results, after: Results) -> _Kind:
             raise InvalidInput(
                 "these results are partial: the measurement was interrupted", where=str(results.folder), code="usage"
             )
+    digests = [results.arguments.get("workload_digest") for results in (before, after)]
     for name, default in _LOAD.items():
         one, other = (_plan(results).get(name, default) for results in (before, after))
-        if one != other:
+        if digests[0] != digests[1] if name == "workload" and all(digests) else one != other:
             raise InvalidInput(
                 "the two results measured different things",
-                why=f"{name} was {one!r} and then {other!r}",
+                why=f"{name} was {one!r} and then {other!r}" if one != other else f"the content of {one} has changed",
                 hint="Only the system may differ, not the load",
                 code="usage",
             )
@@ -186,8 +189,9 @@ def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, l
             # The lag itself is tested: the flag allows a faster system less of it, and would call that system worse.
             figures["saturated"] = max(1.0, run["lag_p99_ms"])
             figures[kind.throughput] = run[kind.throughput]
-            failed = run["submitted"] - run[kind.succeeded] - sum(run.get("expected", {}).values())
-            figures[_FAILED] = failed / max(1, run["submitted"])
+            succeeded, expected = run[kind.succeeded], sum(run.get("expected", {}).values())
+            figures[_FAILED] = (run["submitted"] - succeeded - expected) / max(1, run["submitted"])
+            figures[_EXPECTED] = expected / max(1, succeeded + expected)
             loads[tuple(figures[key] for key in kind.load)][1].append(figures)
         for row, runs in loads.values():
             if len(runs) != row["runs"]:
@@ -204,6 +208,7 @@ def _entries(
 ) -> Iterator[Difference | _Figure]:
     """Yield the figures of one load that need the test, and a finished line for each of the others."""
     title, is_correct = _title(kind, *rows), [row["correct"] for row in rows]
+    expected = [fmean(run[_EXPECTED] for run in side) for side in runs]
     if is_correct[0] != is_correct[1]:
         yield replace(_line(title, "correct", *is_correct), verdict="better" if is_correct[1] else "worse")
     for name in (*_FLAGS, *_LATENCIES, kind.throughput, _FAILED):
@@ -215,6 +220,8 @@ def _entries(
                 yield replace(line, why=why if all(is_correct) else "a run was not correct")
         elif all(isinstance(value, str) for value in values):
             yield replace(line, why="both are over the limit")
+        elif name == kind.throughput and abs(expected[0] - expected[1]) > FEW_FAILURES:
+            yield replace(line, why=f"expected refusals were {expected[0]:.0%} and then {expected[1]:.0%} of the load")
         else:
             yield _Figure(line, ([run[name] for run in runs[0]], [run[name] for run in runs[1]]))
 

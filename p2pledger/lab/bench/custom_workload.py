@@ -21,16 +21,18 @@ import random
 import sys
 import traceback
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
-from contextlib import contextmanager, redirect_stdout
+from contextlib import contextmanager, redirect_stdout, suppress
+from hashlib import file_digest, sha256
 from importlib import import_module
 from importlib.util import module_from_spec, spec_from_file_location
-from inspect import isasyncgenfunction
+from inspect import isasyncgenfunction, iscoroutinefunction, signature
 from itertools import islice
 from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
 from p2pledger.client.access.consortium import suggestion
+from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -51,6 +53,27 @@ def script_of(name: str) -> Script | None:
     return found if isasyncgenfunction(found) else None
 
 
+def digest_of(name: str) -> str:
+    """Return the digest of a user's workload: of its trades, or of its function's name and file.
+
+    It is empty for a built-in workload, and for one that cannot be read, which the run reports.
+    """
+    (kind, _, rest), (module, _, function) = name.partition(":"), name.rpartition(":")
+    if not (module and function):
+        return ""
+    with user_code(name), suppress(OSError):
+        if kind in ("tape", "file"):
+            function, files = kind, tape_files(Path(rest)) if kind == "tape" else [Path(rest)]
+        else:
+            files = [Path(module if module.endswith(".py") else _module_of(module).__file__ or "")]
+        digest = sha256(function.encode())
+        for path in filter(Path.is_file, files):
+            with path.open("rb") as file:
+                digest.update(file_digest(file, "sha256").digest())
+        return digest.hexdigest()
+    return ""
+
+
 def trades_of(name: str, world: World, dice: random.Random, count: int) -> Iterator[Trade]:
     """The first ``count`` trades that the function of this name gives. InvalidInput says where it went wrong."""
     module, _, function = name.rpartition(":")
@@ -59,6 +82,11 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
         if isasyncgenfunction(found):
             hint = "Use it with 'bench finality' or 'bench load'"
             raise InvalidInput(f"{name} has a set-up, and this benchmark takes only trades", hint=hint, code="usage")
+        try:
+            signature(found).bind(world, dice)
+        except TypeError:
+            hint = "Write 'async def NAME(setup)' to yield requests, or 'def NAME(world, rng)' to yield trades"
+            raise InvalidInput(f"{name} has the wrong parameters", hint=hint, code="bad_workload") from None
         made = found(world, dice)
     if not isinstance(made, Iterable):
         raise InvalidInput(f"{name} gave {type(made).__name__}, no trades", hint=_HINT, code="bad_workload")
@@ -77,6 +105,9 @@ def _function_of(module: str, name: str) -> Callable[..., Any]:
     if not callable(function):
         known = [each for each, thing in vars(found).items() if callable(thing) and each[0] != "_"]
         raise InvalidInput(f"{module} has no function {name!r}", hint=suggestion(name, known), code="unknown_workload")
+    if iscoroutinefunction(function):
+        hint = "After its set-up, a workload yields a Request for each transaction"
+        raise InvalidInput(f"{module}:{name} has no 'yield'", hint=hint, code="bad_workload")
     return function  # type: ignore[no-any-return]
 
 

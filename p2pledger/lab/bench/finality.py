@@ -17,6 +17,7 @@ from pathlib import Path
 from statistics import fmean, median
 from typing import Any, Final
 
+from p2pledger.lab.bench.custom_workload import digest_of
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.index_lag import final_lag_s
 from p2pledger.lab.bench.machine import describe_machine
@@ -63,7 +64,8 @@ class Settings:
         ]
 
     def values(self) -> dict[str, Any]:
-        return {"arrivals": list(self.arrivals), "runs": self.runs, "plan": asdict(self.plan)}
+        values = {"arrivals": list(self.arrivals), "runs": self.runs, "plan": asdict(self.plan)}
+        return values | {"workload_digest": digest_of(self.plan.workload)}
 
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Settings:

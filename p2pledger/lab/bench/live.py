@@ -48,7 +48,16 @@ from p2pledger.lab.bench.settlement_run import (
     trades_for,
 )
 from p2pledger.lab.bench.tally import Tally
-from p2pledger.lab.bench.workloads import BROKERS, CREDIT, MARKET, NETTING, ORDERS, PROGRAMS, THOUSAND_LEG
+from p2pledger.lab.bench.workloads import (
+    BROKERS,
+    CREDIT,
+    MARKET,
+    NETTING,
+    ORDERS,
+    PROGRAMS,
+    THOUSAND_LEG,
+    require_known,
+)
 from p2pledger.lab.load.chain import UNREACHABLE
 from p2pledger.lab.load.cluster_queries import look_up
 from p2pledger.lab.load.generator import Generator, Session
@@ -82,7 +91,7 @@ _REMEMBERED_S: Final = 60.0
 class Target:
     """The network to load, and this generator's part.
 
-    ``nodes`` receive the load: by default an institution's own node, or all nodes of a cluster. ``generator`` counts
+    ``nodes`` receive the load: by default an institution's own node, or a cluster's validators. ``generator`` counts
     from 1 to ``generators``. ``start_ms`` is the Unix time of the first run, and the others follow ``every_s`` apart.
     Instead, ``ask_start_ms`` can give the start of each run once it is ready; it is called in a thread, and may block.
     With neither, each run begins when it is ready.
@@ -128,6 +137,7 @@ async def measure_load(
     if settings.plan.workload in _NEED_OWN_CLUSTER:
         hint = "Use dvp, transfers, hot-account, a file of trades, or a workload of your own"
         raise InvalidInput(f"the workload {settings.plan.workload} needs its own cluster", hint=hint, code="usage")
+    require_known(settings.plan.workload, without=_NEED_OWN_CLUSTER)
     for plan in settings.plans():
         plan.check_window()
     starts_ms = target.starts_ms(settings.plans())
@@ -140,9 +150,9 @@ async def measure_load(
     note += ", at real-time priority" if may_run_ahead() else ""
     load: dict[str, Any] = {"network": genesis.name, "genesis_hash": genesis.hash.hex(), "member": network.member}
     load |= {"generator": target.generator, "generators": target.generators}
+    arguments = {**settings.values(), "load": load}
     is_new = not await trio.Path(folder).exists()
     await trio.Path(folder).mkdir(parents=True, exist_ok=True)
-    arguments = {**settings.values(), "load": load}
     results = Results.create(folder, "finality", arguments, describe_machine(folder), note)
     say(f"loading the network {genesis.name} ({genesis.network_id.hex()}) as {network.member}")
     try:

@@ -82,6 +82,7 @@ def merge(folders: Sequence[Path], out: Path) -> Results:
             "arrivals": list(dict.fromkeys(run["plan"]["arrivals"] for run in runs)),
             "runs": first.results.arguments["runs"],
             "plan": {**first.results.arguments["plan"], "workload": runs[0]["plan"]["workload"]},
+            "workload_digest": _digest(parts),
             "load": {"network": network, "genesis_hash": first.load["genesis_hash"], "generators": total},
         }
     except _DAMAGED as error:
@@ -97,6 +98,12 @@ def merge(folders: Sequence[Path], out: Path) -> Results:
         results.add_run(run)
     finish(results, {"generators": lines, "missing_generators": missing})
     return results
+
+
+def _digest(parts: Sequence[_Part]) -> str:
+    """Identify the generators' workloads, which may differ. It is empty if none of them has a digest."""
+    found = [(part.results.arguments.get("workload_digest"), part.runs[0]["plan"]["workload"]) for part in parts]
+    return " + ".join(sorted(digest or name for digest, name in found)) if any(digest for digest, _ in found) else ""
 
 
 def _require_one_load(parts: Sequence[_Part]) -> None:

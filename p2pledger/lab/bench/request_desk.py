@@ -11,7 +11,7 @@ So is one that has used up half of its validity by then.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from itertools import islice
 from pathlib import Path
@@ -32,6 +32,7 @@ from p2pledger.primitives.codec import decode_own, encode, encode_own
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.hashing import TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.descriptions import meant
 from p2pledger.primitives.notation.values import field_value
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Account
@@ -49,6 +50,15 @@ _MAX_NODE_LAG: Final = 100
 def valid_heights(replay_window: int) -> int:
     """Return the number of blocks for which a request is valid once it is signed."""
     return replay_window - min(_MAX_NODE_LAG, replay_window // 10)
+
+
+def _reason(given: Reason | str) -> Reason:
+    if not isinstance(given, str):
+        return Reason(given)
+    if given.upper() not in Reason.__members__:
+        hint = meant(given, [each.title for each in Reason]) or "docs/reference/reason-codes.md lists them"
+        raise InvalidInput(f"there is no reason {given!r} to expect", hint=hint, code="bad_workload")
+    return Reason[given.upper()]
 
 
 class WorkloadLedger(Ledger):
@@ -163,8 +173,18 @@ class RequestDesk:
     async def _draft(self, request: Request) -> Order:
         """Return an order that has blank signatures and no validity."""
         operations: list[Operation] = []
-        for each in request.operations:
-            operations += [each] if isinstance(each, Operation) else await self._ledger.operations([each])
+        for each in request.operations if isinstance(request.operations, Iterable) else [None]:
+            match each:
+                case Operation():
+                    operations.append(each)
+                case (str(), Mapping()):
+                    operations += await self._ledger.operations([each])
+                case _:
+                    why, hint = (
+                        "it needs a list of operations",
+                        "Write Request([(name, fields)]) or Request.of(name, ...)",
+                    )
+                    raise InvalidInput("this request is not valid", why=why, hint=hint, code="bad_workload")
         if not operations:
             raise InvalidInput("there is no operation", code="bad_workload")
         accounts = await self._signers(request, operations)
@@ -176,7 +196,7 @@ class RequestDesk:
         transaction = Transaction(network_id, last_height, salt, accounts[0], tuple(operations), fee)
         data = transaction.signed({key.public_key: _BLANK for key in keypairs})
         groups_of([data])  # It refuses a transaction that fits no message.
-        expected = Reason(request.expect) or (Reason.BAD_SIGNATURE if request.bad_signature else Reason.OK)
+        expected = _reason(request.expect) or (Reason.BAD_SIGNATURE if request.bad_signature else Reason.OK)
         return Order(NO_TRADE, b"", 0, data, expected=int(expected))
 
     async def _signers(self, request: Request, operations: Sequence[Operation]) -> Sequence[bytes]:

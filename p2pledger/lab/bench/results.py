@@ -70,6 +70,9 @@ class Results:
             raise InvalidInput(
                 "there are no results", where=str(folder), why=f"no {_MANIFEST} in it", code="no_results"
             ) from None
+        except NotADirectoryError:
+            what, hint = "this is a file, not a result folder", f"Name the folder that holds {_MANIFEST}"
+            raise InvalidInput(what, where=str(folder), hint=hint, code="no_results") from None
         except OSError as error:
             raise _unreadable(path, error) from error
         schema = manifest.get("schema") if isinstance(manifest, dict) else None
@@ -144,7 +147,8 @@ class Results:
 
 
 def _unreadable(path: Path, error: Exception) -> InvalidInput:
-    return InvalidInput("the results cannot be read", where=str(path), why=repr(error), code="no_results")
+    why = getattr(error, "strerror", None) or repr(error)
+    return InvalidInput("the results cannot be read", where=str(path), why=why, code="no_results")
 
 
 def _write(path: Path, text: str) -> None:

@@ -66,13 +66,7 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
     dice = random.Random(f"p2pledger bench {name} {seed}")
     if kind and rest:
         return _source_of(list(_judged(name, trades_of(name, world, dice, count))), f"{name}, seed {seed}")
-    if name not in WORKLOADS and name not in (THOUSAND_LEG, ORDERS, MARKET):
-        names = [*WORKLOADS, THOUSAND_LEG, ORDERS, MARKET, "tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
-        raise InvalidInput(
-            f"no workload is called {name!r}",
-            hint=suggestion(name, names) or f"One of {', '.join(names)}",
-            code="unknown_workload",
-        )
+    require_known(name)
     if name == THOUSAND_LEG:
         return TradeSource(world, iter(()), count, f"{count:,} instructions of a thousand legs, seed {seed}")
     if name == ORDERS:
@@ -81,6 +75,17 @@ def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeS
         return TradeSource(world, iter(()), count, f"{count:,} transactions of a market, seed {seed}")
     trades = islice(WORKLOADS[name](world, dice), count)
     return TradeSource(world, trades, count, f"{name}: {count:,} trades, seed {seed}")
+
+
+def require_known(name: str, without: Sequence[str] = ()) -> None:
+    """Raise InvalidInput unless the name is that of a built-in workload, or has the form of a user's."""
+    (kind, _, rest), file = name.partition(":"), name.removesuffix(":")
+    names = [each for each in (*WORKLOADS, THOUSAND_LEG, ORDERS, MARKET) if each not in without]
+    if name not in names and not (kind and rest):
+        names += ["tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
+        hint = f"Name its function too: {file}:FUNCTION" if file.endswith(".py") else suggestion(name, names)
+        what = f"no workload is called {name!r}"
+        raise InvalidInput(what, hint=hint or f"One of {', '.join(names)}", code="unknown_workload")
 
 
 def _dvp(world: World, dice: random.Random) -> Iterator[Trade]:

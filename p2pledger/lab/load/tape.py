@@ -66,7 +66,7 @@ def read_bars(folder: Path) -> Iterator[Bar]:
     """
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", hint="Give --trades the folder with the tape's files")
-    files = sorted(path for path in folder.iterdir() if path.name.lower().endswith((".csv", ".csv.gz")))
+    files = tape_files(folder)
     if not files:
         raise InvalidInput(
             "the folder holds no tape", where=str(folder), why="expected *.csv or *.csv.gz", code="no_tape"
@@ -86,6 +86,10 @@ def read_bars(folder: Path) -> Iterator[Bar]:
                 yield _bar(line.cells)
             except ValueError as error:
                 raise table.fault(line.number, str(error)) from None
+
+
+def tape_files(folder: Path) -> list[Path]:
+    return sorted(path for path in folder.iterdir() if path.name.lower().endswith((".csv", ".csv.gz")))
 
 
 def _bytes_of(path: Path) -> bytes:

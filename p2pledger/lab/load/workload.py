@@ -49,13 +49,13 @@ class Request:
     """One transaction of the load. Each of its ``operations`` is a name with fields, as ``Ledger.all_of`` takes them,
     or a value such as ``Transfer``.
 
-    ``expect`` is the reason for which it must be refused; any other outcome then fails the run. ``signed_by`` names the
-    accounts that sign, of which the first is the fee payer; by default the ledger says who must. ``bad_signature``
-    corrupts one signature, and expects that refusal.
+    ``expect`` is the reason for which it must be refused, or its name; any other outcome then fails the run.
+    ``signed_by`` names the accounts that sign, of which the first is the fee payer; by default the ledger says who
+    must. ``bad_signature`` corrupts one signature, and expects that refusal.
     """
 
     operations: Sequence[Operation | tuple[str, Mapping[str, Written]]]
-    expect: Reason = Reason.OK
+    expect: Reason | str = Reason.OK
     signed_by: Sequence[str] = ()
     bad_signature: bool = False
 
@@ -65,7 +65,7 @@ class Request:
         operation: str,
         /,
         *,
-        expect: Reason = Reason.OK,
+        expect: Reason | str = Reason.OK,
         signed_by: Sequence[str] = (),
         bad_signature: bool = False,
         **fields: Written,

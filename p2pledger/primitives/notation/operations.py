@@ -246,6 +246,15 @@ def list_items(field: ListOf, plain: Plain, names: Names) -> Sequence[Plain]:
     return _items(field, quote_names(plain, names.accounts) if is_split else plain)
 
 
+def joined_lists(field: ListOf, texts: Sequence[str]) -> Plain:
+    """Return one list with the items of several. It stays a text if it can, since names may contain the separator."""
+    if len(texts) == 1:
+        return texts[0]
+    if is_of_times(field.item) or any(text.lstrip().startswith("[") for text in texts):
+        return [item for text in texts for item in _items(field, text)]
+    return (";" if isinstance(field.item, Record | Row) else ",").join(filter(str.strip, texts))
+
+
 def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
     if isinstance(plain, str):
         if plain.lstrip().startswith("["):

@@ -1,17 +1,20 @@
 """A replica at nodes that lie, withhold or have pruned, over many short epochs."""
 
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 import pytest
 import trio
 
 from p2pledger import Client, Ledger
 from p2pledger.client.api.client import Place
+from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica import feed
+from p2pledger.client.replica.entries import Cursor
+from p2pledger.client.replica.feed import Feed
 from p2pledger.engine.network.peer import Peer
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import decode_own, encode
-from p2pledger.replication import EntriesPruned, ReplicaStopped, TimedOut, replicate
+from p2pledger.replication import EntriesPruned, ReplicaStopped, TimedOut, account_id, replicate
 from tests.client.replica.journal import Journal
 from tests.engine.server.liar import flipped, lying
 from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory, node_key, running
@@ -143,6 +146,9 @@ async def test_pruned_entries_are_reported_and_a_snapshot_replaces_them(tmp_path
         with pytest.raises(EntriesPruned, match=r"after position 0 .* start_from"):
             async with replicate(ledger, Journal(), **CHANNEL):
                 pass
+        light, owner = LightClient(ledger.client.genesis), await account_id(ledger, "bank")
+        with closing(Feed(ledger.client, light, owner, "store", Cursor())) as feed:
+            assert [(entry.position, entry.data) for entry in await feed.read_unverified(9)] == [(5, b"five")]
         for start in ({"start_from": exported}, {"directory": tmp_path / "replica"}):
             async with replicate(ledger, Journal(), **CHANNEL, by="bank", **start) as replica:
                 assert await replica.submit(b"four", once="4") == b"4"

@@ -8,6 +8,7 @@ import pytest
 
 from p2pledger.lab.bench import gossip
 from p2pledger.lab.bench.compare import Change, changes, compare
+from p2pledger.lab.bench.finality import Settings
 from p2pledger.lab.bench.gossip_run import SpreadPlan, SpreadRun
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.results import Results
@@ -64,7 +65,29 @@ def test_a_faster_system_that_loses_half_its_load_is_not_better(measure, lost):
 
 def test_refusals_that_the_workload_expects_are_not_failures(measure):
     invalid = measure(submitted=150, rejected={"bad_signature": 50}, expected={"bad_signature": 50})
-    assert (compare(invalid, invalid)[-1].after, verdicts(measure(), invalid)) == ("0.0", SAME)
+    assert (compare(invalid, invalid)[-1].after, verdicts(invalid, invalid)) == ("0.0", SAME)
+    assert verdicts(invalid, measure(committed_per_s=900.0)) == SAME | {"committed_per_s": "not comparable"}
+
+
+@pytest.mark.parametrize("name", ["{}w.py:wages", "file:{}w.csv", "tape:{}."])
+def test_a_workload_is_identified_by_its_content(measure, tmp_path, monkeypatch, name):
+    def measured(folder, content):
+        for file in "w.py", "w.csv":
+            (tmp_path / file).write_text(content)
+        found = measure()
+        found.arguments = Settings(("fixed:1",), 3, Plan(name.format(folder))).values()
+        return found
+
+    monkeypatch.chdir(tmp_path)
+    first, respelt, edited = measured("", "1"), measured("./", "1"), measured("", "2")
+    assert verdicts(first, respelt) == verdicts(edited, measure(plan={"workload": name.format("")})) == SAME
+    with pytest.raises(InvalidInput, match="has changed"):
+        compare(first, edited)
+
+
+def test_a_file_is_not_a_result_folder(measure):
+    with pytest.raises(InvalidInput, match="this is a file, not a result folder"):
+        Results.open(measure().folder / "rows.csv")
 
 
 def test_results_of_bench_load_need_as_many_generators(measure):

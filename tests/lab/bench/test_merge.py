@@ -17,10 +17,12 @@ from tests.lab.bench.test_results import MACHINE, results, run
 START_MS = 1_800_000_000_000
 
 
-def part(folder: Path, generator: int, latencies_ms=(5.0,), *, load=(), plan=(), runs=1, **changes) -> Path:
+def part(
+    folder: Path, generator: int, latencies_ms=(5.0,), *, load=(), plan=(), runs=1, digest=None, **changes
+) -> Path:
     identity = {"network": "bonds", "genesis_hash": "aa", "member": "CSD", "generator": generator, "generators": 3}
     arguments = {"runs": runs, "plan": asdict(Plan()) | dict(plan), "load": identity | dict(load)}
-    found = Results.create(folder, "finality", arguments, MACHINE, "")
+    found = Results.create(folder, "finality", arguments | ({"workload_digest": digest} if digest else {}), MACHINE, "")
     for number in range(runs):
         own = {"start_ms": START_MS + 60_000 * number, "first_block": "bb", "assets": [], "accounts": [str(generator)]}
         found.add_run(run("fixed:10", list(latencies_ms), nodes=[], cores={"generator": 0.1}, **own | changes))
@@ -48,6 +50,12 @@ def test_percentiles_are_those_of_all_transactions_and_counts_are_added(tmp_path
     [joined] = merged.runs()
     assert (joined["series"], joined["accounts"]) == ([[0.9, 4, 3], [2.0, 28, 26]], ["1", "2", "3"])
     assert "bench load" in page(Results.open(tmp_path / "all"))
+
+
+def test_the_workloads_of_all_generators_identify_the_load(tmp_path: Path) -> None:
+    folders = [part(tmp_path / "a", 1, digest="ff"), part(tmp_path / "b", 2, digest="ee"), part(tmp_path / "c", 3)]
+    assert merge(folders, tmp_path / "all").arguments["workload_digest"] == "dvp + ee + ff"
+    assert merge(folders[2:], tmp_path / "built-in").arguments["workload_digest"] == ""
 
 
 def test_missing_generators_are_named_and_runs_stay_apart(tmp_path: Path) -> None:

@@ -23,7 +23,7 @@ from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.tune.settings import Point, Settings
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters, unused_under
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.governance import RuleLine
 
 _NOT_COPIED: Final = frozenset(
@@ -79,6 +79,8 @@ def from_network(path: Path | str, rate: float, objective_ms: float, **options: 
 
 
 def _genesis(path: Path) -> Genesis:
+    if not path.exists():
+        raise BadConfiguration("there is no such file or directory", where=str(path), code="no_cluster")
     if path.suffix == ".toml" and not path.is_dir():
         return Founding.load(path).genesis
     if path.suffix == ".json" and not path.is_dir():
