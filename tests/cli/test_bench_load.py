@@ -233,7 +233,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         (("--workload", "mine.py:no_yield"), "has no 'yield'"),
         (("--workload", "mine.py:not_async"), "async def NAME(setup)"),
         (("--workload", "mine.py"), "mine.py:FUNCTION"),
-        (("--workload", "zzzzzz"), "dvp, transfers, hot-account, tape:FOLDER"),
+        (("--workload", "zzzzzz"), "FUNCTION, dvp, file:FILE, hot-account, tape:FOLDER, transfers"),
         (("--workload", "market"), "needs its own cluster"),
         (("--workload", "dpv"), "no workload is called"),
         (("--generator", "2"), "2/4"),

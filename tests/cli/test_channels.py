@@ -71,7 +71,7 @@ def test_only_members_write_and_read_a_channel(p2pledger, tmp_path):
         ("open_channel", "writers", ["a", "", "b,Smith, Jones"], 3),
         ("open_channel", "writers", ['["a"]', "b"], 2),
         ("instruct", "legs", ["a,b,CNY@ICBC,1 units", "b,a,CNY@ICBC,2 units;a,b,CNY@ICBC,3 units"], 3),
-        ("set_calendar", "early_closes", ["2026-12-24 12:30, 2026-12-30 12:30", "2026-12-31 12:30"], 3),
+        ("set_calendar", "half_days", ["2026-12-24 12:30, 2026-12-30 12:30", "2026-12-31 12:30"], 3),
     ],
 )
 def test_repeated_list_options_add_up(operation, name, texts, count):

@@ -84,8 +84,7 @@ def require_known(name: str, without: Sequence[str] = ()) -> None:
     if name not in names and not (kind and rest):
         names += ["tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
         hint = f"Name its function too: {file}:FUNCTION" if file.endswith(".py") else suggestion(name, names)
-        what = f"no workload is called {name!r}"
-        raise InvalidInput(what, hint=hint or f"One of {', '.join(names)}", code="unknown_workload")
+        raise InvalidInput(f"no workload is called {name!r}", hint=hint, code="unknown_workload")
 
 
 def _dvp(world: World, dice: random.Random) -> Iterator[Trade]:
