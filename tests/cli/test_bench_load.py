@@ -86,6 +86,11 @@ async def unheard_of(setup):
 async def no_yield(setup):
     return []
 
+async def no_await(setup):
+    money = setup.define_money()
+    money.close()  # Python would warn of it during a later test.
+    yield await setup.open_accounts(2, holding={money: 1})
+
 def not_async(setup):
     yield
 
@@ -232,6 +237,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         (("--workload", "mine.py:unheard_of"), "Did you mean insufficient_free"),
         (("--workload", "mine.py:no_yield"), "has no 'yield'"),
         (("--workload", "mine.py:not_async"), "async def NAME(setup)"),
+        (("--workload", "mine.py:no_await"), "may lack its 'await'"),
         (("--workload", "mine.py"), "mine.py:FUNCTION"),
         (("--workload", "zzzzzz"), "FUNCTION, dvp, file:FILE, hot-account, tape:FOLDER, transfers"),
         (("--workload", "market"), "needs its own cluster"),

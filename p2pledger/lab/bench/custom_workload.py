@@ -143,8 +143,10 @@ def user_code(name: str, function: Callable[..., Any] | None = None) -> Iterator
         last = (own or frames)[-1]
         is_import = last.filename.startswith("<frozen")  # no module, or none that Python can read: the error says where
         where = "" if is_import else f"{last.filename}, line {last.lineno}"
+        hint = "A call of the set-up may lack its 'await'" if "coroutine" in str(error) else ""
         if isinstance(error, P2PLedgerError):
+            error.hint = hint or error.hint
             error.where = ", ".join(filter(None, (where if own else "", error.where)))
             raise
         why = f"{type(error).__name__}: {error}"
-        raise InvalidInput(f"workload {name} failed", where=where, why=why, code="bad_workload") from None
+        raise InvalidInput(f"workload {name} failed", where=where, why=why, hint=hint, code="bad_workload") from None

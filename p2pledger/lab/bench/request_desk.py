@@ -173,7 +173,8 @@ class RequestDesk:
     async def _draft(self, request: Request) -> Order:
         """Return an order that has blank signatures and no validity."""
         operations: list[Operation] = []
-        for each in request.operations if isinstance(request.operations, Iterable) else [None]:
+        given: Any = request.operations
+        for each in given if isinstance(given, Iterable) else [None]:
             match each:
                 case Operation():
                     operations.append(each)
