@@ -6,7 +6,7 @@ from decimal import Decimal
 import pytest
 
 from p2pledger import Cluster, Draft, asset_id, sync
-from p2pledger.client.api.client import ConnectionLost
+from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.primitives.errors import InvalidInput
 from tests.client.confidential.desk import REGULATORS, open_pools
 
@@ -135,5 +135,8 @@ async def test_a_read_that_moves_does_not_hide_the_loss_of_submitted_transaction
         assert client.times_lost > times_lost
         with pytest.raises(ConnectionLost):  # The new node reports nothing of what the old one was given.
             await client.wait_settled([body.id, bytes(32)], 2)
+        assert await client.try_reconnect()  # The program knows of the loss now, so it may wait at the new node.
+        with pytest.raises(TimedOut):
+            await client.wait_settled([bytes(32)], 0.05)
         await client.submit([signed])
         assert (await client.wait_settled([body.id], 20))[body.id].ok

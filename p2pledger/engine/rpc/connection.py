@@ -225,11 +225,16 @@ class Connection:
         while not await self.try_reconnect():
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, _MOST_PAUSE_S)
-        if self._submitted_in is not self._session:
-            self._submitted_in = None
 
     async def try_reconnect(self) -> bool:
         """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
+        has_session = await self._renew()
+        if has_session and self._submitted_in is not self._session:
+            self._submitted_in = None
+        return has_session
+
+    async def _renew(self) -> bool:
+        """Like ``try_reconnect``, for a read. Its caller does not learn of the loss, so ``wait_settled`` reports it."""
         self.check_loop()
         async with self._renewing:
             if self._session.ending is not None:

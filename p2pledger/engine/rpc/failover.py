@@ -114,7 +114,7 @@ class Failover(Connection):
                     losses += 1
                     if losses > _MAX_LOSSES or not (self._has_places or self._others()):
                         raise
-                    if not await self.try_reconnect():
+                    if not await self._renew():
                         raise
                 continue
             if mark is None:
@@ -269,7 +269,7 @@ async def answered(
             try:
                 return await ask()
             except ConnectionLost:
-                if not all([await client.try_reconnect() for client in clients]):
+                if not all([await client._renew() for client in clients]):
                     await trio.sleep(pause_s := min(2 * pause_s, _SEARCH_PAUSE_S))
     why = " | ".join(filter(None, (client.why_late for client in clients)))
     hint = "The transaction is final: do not send it again" if has_sent else "Try again: nothing was sent"
