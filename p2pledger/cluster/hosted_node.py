@@ -34,6 +34,7 @@ from p2pledger.client.access.directory import (
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.cluster.snapshots import finish
 from p2pledger.engine.directory.config import LOG_FILE, load_config, load_keypair
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
@@ -141,6 +142,7 @@ class HostedNode:
             with ExitStack() as held:
                 if self._cluster is not None:
                     held.callback(DirectoryLock(self._directory, "run_node").release)
+                    finish(self._directory, [self.config.name])  # A restore may have been interrupted.
                 trio.run(self._run, held)
         except BaseException as error:
             first, *others = leaves(error)

@@ -7,6 +7,7 @@ import os
 import resource
 import signal
 import socket
+import subprocess
 import sys
 import threading
 from contextlib import contextmanager
@@ -20,11 +21,13 @@ import p2pledger
 from p2pledger import ExternalSigner, KeyFile, aio, run_node, sync
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.api.client import TimedOut
+from p2pledger.cluster import snapshots
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
 from tests.client.test_closing import SIGNER
 from tests.cluster.institutions.market import market_in
+from tests.cluster.institutions.market import p2pledger as command
 
 MONEY = "CNY@ICBC"
 PAYMENT = ("broker-1", "broker-2", MONEY, "1.00")
@@ -333,3 +336,36 @@ def test_trio_s_entry_points_are_refused_in_asyncio(lone):
             with pytest.raises(InvalidInput, match=r"p2pledger\.aio") as refusal:
                 asyncio.run(opening.__aenter__())
             assert refusal.value.code == "wrong_loop"
+
+
+def test_an_interrupted_restore_is_finished_before_the_node_runs(lone, monkeypatch):
+    with sync.Cluster(directory=lone, processes=False) as cluster:
+        cluster.snapshot("opening")
+        cluster.ledger("broker-1").transfer(*PAYMENT).check()
+    with monkeypatch.context() as patch:
+        patch.setattr(snapshots, "finish", lambda directory, nodes: None)  # The command dies before this step.
+        snapshots.restore_at_rest(lone, "opening")
+    with sync.run_node(lone) as node:
+        node.ledger.transfer(*PAYMENT).check()
+        held = node.ledger.holdings("broker-2")[MONEY]
+    with sync.Cluster(directory=lone, processes=False) as cluster:
+        assert cluster.ledger("broker-2").holdings("broker-2")[MONEY] == held == 10_000_001
+
+
+@pytest.mark.slow
+def test_a_cluster_outlives_the_killed_host_of_its_node(lone):
+    program = f"import sys, p2pledger.sync as s\nwith s.run_node(sys.argv[1]) as n: n.ledger.transfer(*{PAYMENT})"
+    program += "; print(flush=True); input()"
+    with subprocess.Popen([sys.executable, "-c", program, lone], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as host:
+        try:
+            assert host.stdout.readline()
+            refused = command("cluster", "down", "--purge", "--directory", lone)
+            assert refused.code == 4
+            assert "run_node" in refused.talk
+        finally:
+            host.kill()
+    assert "nobody runs it" in command("cluster", "ps", "--directory", lone).talk
+    with sync.run_node(lone) as node:
+        node.ledger.transfer(*PAYMENT).check()
+    with sync.Cluster(seed=7, directory=lone, processes=False) as cluster:
+        assert cluster.ledger("broker-2").holdings("broker-2")[MONEY] == 10_000_002

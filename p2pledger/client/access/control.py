@@ -103,6 +103,7 @@ async def request(
             "the process that runs the cluster does not answer",
             where=str(directory / SOCKET_FILE),
             why=str(error),
+            hint="If a program runs it with Cluster or run_node, control it from that program",
             code="not_running",
         ) from None
     finally:
