@@ -248,9 +248,9 @@ def measure_stores(plans: Sequence[Plan], programs: Path) -> list[dict[str, Any]
     merged: dict[tuple[str, str], Histogram] = {}
     for number, plan in enumerate(plans, start=1):
         say(f"{number} of {len(plans)}: {plan.arrivals}, writes of {WRITE_BYTES} bytes")
-        ours = trio.run(store_run, plan)
+        ours, trusting = trio.run(store_run, plan), trio.run(store_run, plan, True)
         theirs = histogram_of(cometbft_run(SETTINGS[TUNED], plan, WRITE_BYTES, programs))
-        for system, latencies in (OURS, ours), (TUNED, theirs):
+        for system, latencies in (OURS, ours), (f"{OURS}, trust_node", trusting), (TUNED, theirs):
             merged.setdefault((plan.arrivals, system), Histogram(latencies.limit_us)).merge(latencies)
     rows = []
     for (arrivals, system), each in merged.items():

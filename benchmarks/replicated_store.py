@@ -2,7 +2,8 @@
 
 Four validators are processes of a development cluster. This process has a replica at each of them, with its own party
 and its own directory. The replicas take turns to be given a write. Its latency runs from the moment at which it was due
-until ``submit`` has returned: the write is signed, final, verified against a certificate and applied.
+until ``submit`` has returned: the write is signed, final, verified against a certificate and applied. With
+``trust_node`` each replica takes its node's word instead, as the application of CometBFT does.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ def _write(number: int) -> bytes:
     return json.dumps(["put", key, random.Random(number).randbytes(room).hex()[:room]]).encode()
 
 
-async def store_run(plan: Plan) -> Histogram:
+async def store_run(plan: Plan, trust_node: bool = False) -> Histogram:
     """Return the latencies after the warm-up. P2PLedgerError unless all replicas end with the same writes."""
     store, latencies = runpy.run_path(str(_EXAMPLE))["Store"], Histogram(round(1_000_000 * plan.limit_s))
     writes = [(due_s, _write(number)) for number, due_s in enumerate(plan.moments())]
@@ -57,7 +58,13 @@ async def store_run(plan: Plan) -> Histogram:
         replicas = [
             await stack.enter_async_context(
                 replicate(
-                    ledger, store(), owner=owner, channel="store", by=by, directory=cluster.directory / f"at-{by}"
+                    ledger,
+                    store(),
+                    owner=owner,
+                    channel="store",
+                    by=by,
+                    directory=cluster.directory / f"at-{by}",
+                    trust_node=trust_node,
                 )
             )
             for ledger, by in zip(ledgers, parties, strict=True)

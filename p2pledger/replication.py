@@ -58,6 +58,7 @@ def replicate(
     checkpoint_every: int = 1_000,
     save_every_s: float = 5.0,
     timeout_s: float = 60.0,
+    trust_node: bool = False,
 ) -> AbstractAsyncContextManager[Replica[MachineT]]:
     """Run a replica of ``machine``, a new object in its initial state, for an ``async with`` block.
 
@@ -65,11 +66,14 @@ def replicate(
     one it only follows. ``directory`` keeps a snapshot, written every ``save_every_s``. ``start_from`` is the export of
     another replica, used if it is newer. After every ``checkpoint_every`` entries the replica publishes a digest of
     its state. It stops if more than half of the ``witnesses`` agree on another; by default the owner and the writers.
+    ``trust_node`` applies entries a block earlier and without certificates, on the word of the ledger's only node.
 
     A replica that stops cancels the block, which then raises ReplicaStopped, or InvalidInput ``unknown_channel`` or
     ``not_entitled``. Engines other than simplex raise InvalidInput ``wrong_engine``.
     """
-    settings = Settings(owner, channel, by, directory, start_from, witnesses, checkpoint_every, save_every_s, timeout_s)
+    settings = Settings(
+        owner, channel, by, directory, start_from, witnesses, checkpoint_every, save_every_s, timeout_s, trust_node
+    )
     return open_replica(*_bridged(ledger), machine, settings)
 
 

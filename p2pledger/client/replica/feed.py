@@ -74,13 +74,19 @@ class _Download:
 
 
 class Feed:
-    """The entries after a cursor. It uses a session of its own, with the identity and the nodes of ``client``."""
+    """The entries after a cursor. It uses a session of its own, with the identity and the nodes of ``client``.
 
-    def __init__(self, client: Client, light: LightClient, owner: bytes, channel: str, cursor: Cursor) -> None:
+    The node with the key ``trusted``, if any, need not show certificates.
+    """
+
+    def __init__(
+        self, client: Client, light: LightClient, owner: bytes, channel: str, cursor: Cursor, trusted: bytes = b""
+    ) -> None:
         name = channel.encode(errors="replace")
         if not 1 <= len(name) <= MAX_NAME_BYTES or b"\0" in name:
             raise InvalidInput(f"a channel's name has 1 to {MAX_NAME_BYTES} bytes, none of them zero", code="bad_field")
         self._client, self._light, self._channel, self._subject = client, light, channel, owner + name
+        self._trusted = trusted
         self._cursor, self._next = cursor, (cursor.height, cursor.skip)
         self._height = cursor.height
         """The newest state up to which the feed has all entries."""
@@ -195,7 +201,7 @@ class Feed:
         seen_height = self._client.seen_height
         with trio.move_on_after(within_s):
             for _ in range(_ATTEMPTS):
-                answer = await node.ask_node("log", self._subject, *place)
+                answer = await node.ask_node("log", self._subject, *place, node.node.node_key != self._trusted)
                 if not isinstance(answer, MarkedAnswer):
                     raise failure_of("log", answer.code or "malformed", answer.result)
                 if not answer.code:
@@ -212,6 +218,8 @@ class Feed:
         if not answer.headers:
             raise PeerFault("the proof of the channel has no header", code="broken_chain")
         last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))
+        if node.node.node_key == self._trusted:
+            return last.height, ChannelRow.decode(answer.proof)
         if last.epoch > self._light.validators.epoch:
             await self._light.sync(node)
         header = self._light.validators.check(answer.headers, answer.finalisation).header

@@ -52,8 +52,12 @@ async def proved_account(client: Client, light: LightClient, name: str) -> bytes
 class Link:
     """``light_file`` keeps the verified validator sets between runs. Raises InvalidInput ``wrong_engine``."""
 
-    def __init__(self, ledger: Ledger, channel: str, light_file: Path | None) -> None:
+    def __init__(self, ledger: Ledger, channel: str, light_file: Path | None, trust_node: bool) -> None:
         self._ledger, self._client, self._channel = ledger, ledger.client, channel
+        if trust_node and len(set(self._client.places())) > 1:
+            hint = "Name the node that you trust, as in connect(directory, node=...)"
+            raise InvalidInput("trust_node needs a ledger that uses one node", hint=hint, code="usage")
+        self._trusted = self._client.node.node_key if trust_node else b""
         try:
             self._light = LightClient(self._client.genesis, light_file)
         except BadConfiguration:  # The file only saves time.
@@ -78,7 +82,7 @@ class Link:
         return self._client.genesis.network_id + self.owner + self._channel.encode(errors="replace")
 
     def feed(self, cursor: Cursor) -> Feed:
-        return Feed(self._client, self._light, self.owner, self._channel, cursor)
+        return Feed(self._client, self._light, self.owner, self._channel, cursor, self._trusted)
 
     async def _find_keys(self) -> None:
         _, self._keypairs = await self._ledger.signing([], payer=self.author.hex())

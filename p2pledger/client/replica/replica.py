@@ -77,12 +77,14 @@ class Settings:
     checkpoint_every: int
     save_every_s: float
     timeout_s: float
+    trust_node: bool
 
     def __post_init__(self) -> None:
         for name in ("owner", "channel", "by"):
             _require_type(name, getattr(self, name), str, "a name")
         _require_type("directory", self.directory, str | os.PathLike | None, "a path")
         _require_type("start_from", self.start_from, bytes, "the bytes that export returns")
+        _require_type("trust_node", self.trust_node, bool, "True or False")
         _require_type("checkpoint_every", self.checkpoint_every, int, "an integer")
         for name in ("save_every_s", "timeout_s"):
             _require_type(name, getattr(self, name), int | float, "a number")
@@ -408,7 +410,7 @@ async def open_replica(
             with _disk(directory):
                 directory.mkdir(mode=0o700, parents=True, exist_ok=True)
                 opened.callback(DirectoryLock(directory, "a running replica").release)
-        link = Link(ledger, settings.channel, directory and directory / _LIGHT_FILE)
+        link = Link(ledger, settings.channel, directory and directory / _LIGHT_FILE, settings.trust_node)
         with anyio.CancelScope(deadline=deadline_s) as resolving:
             await bridge(partial(link.resolve, settings.owner, settings.by, settings.witnesses))
         if resolving.cancelled_caught:

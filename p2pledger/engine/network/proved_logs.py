@@ -5,7 +5,7 @@ The entries stay in the blocks. A reader checks them against the row, so it need
 follows with the same query, which ``reads.py`` holds until the certified row has news.
 
 A block's state is certified by the next header, so entries arrive one block later than the streams of
-``stream_waits.py``.
+``stream_waits.py``. A reader that trusts the node can do without the certificate, and gets the newest final state.
 """
 
 from __future__ import annotations
@@ -39,9 +39,14 @@ class _Stored(NamedTuple):
     codes: bytes
 
 
-def _arguments(query: Query) -> tuple[bytes, int, int]:
-    fields = Fields(query.arguments, what="query log", count=3)
-    return fields.binary("subject", most=80), fields.integer("height", most=2**62), fields.integer("skip")
+def _arguments(query: Query) -> tuple[bytes, int, int, bool]:
+    fields = Fields(query.arguments, what="query log", count=4)
+    subject, height = fields.binary("subject", most=80), fields.integer("height", most=2**62)
+    return subject, height, fields.integer("skip"), fields.boolean("certified")
+
+
+def _state(node: Node, is_certified: bool) -> core.Version:
+    return node.certified[0].version if is_certified and node.certified else node.final_version
 
 
 def _certificate(node: Node) -> tuple[tuple[bytes, ...], bytes] | None:
@@ -59,10 +64,10 @@ def _certificate(node: Node) -> tuple[tuple[bytes, ...], bytes] | None:
 def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
     """Return the test of whether the answer has news. A refusal never waits, so its time reveals nothing."""
     with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
-        subject, height, _ = _arguments(query)
+        subject, height, _, is_certified = _arguments(query)
         newest = node.application.log_head(node.final_version, subject, reader)
         if newest is not None and node.certified is not None and node.genesis.engine == "simplex":
-            state, asked_height = node.certified[0].version, node.final_height
+            state, asked_height = _state(node, is_certified), node.final_height
             head = node.application.log_head(state, subject, reader)
             has_news = head is not None and max(head.first_height, head.last_height) >= height
             table, key, row = newest.table, newest.key, state.get(newest.table, newest.key)
@@ -70,8 +75,8 @@ def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
             def is_ready() -> bool:
                 if not has_news and node.final_height == asked_height:
                     return False
-                assert node.certified is not None
-                return (has_news or node.certified[0].version.get(table, key) != row) and bool(_certificate(node))
+                is_new = has_news or _state(node, is_certified).get(table, key) != row
+                return is_new and (not is_certified or bool(_certificate(node)))
 
             return is_ready
     return lambda: True
@@ -79,11 +84,12 @@ def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
 
 def prepare_log(query: Query, node: Node, reader: Access) -> tuple[Callable[[], LogAnswer], int]:
     """Return the function that computes the answer, and its cost in microseconds."""
-    subject, height, skip = _arguments(query)
+    subject, height, skip, is_certified = _arguments(query)
     if node.genesis.engine != "simplex":
         raise NoAnswer("wrong_engine", f"under {node.genesis.engine} blocks have no finality certificates")
-    state = node.certified[0].version if node.certified else node.final_version
-    head, certificate = node.application.log_head(state, subject, reader), _certificate(node)
+    state = _state(node, is_certified)
+    head = node.application.log_head(state, subject, reader)
+    certificate = _certificate(node) if is_certified else ((node.final_block.header.encode(),), b"")
     if head is None or certificate is None or node.certified is None:
         raise NoAnswer("not_ready", "this node has no certified state with the log yet")
     first_height, limits = node.retention.first_height, limits_of(node.genesis.parameters)
@@ -91,7 +97,8 @@ def prepare_log(query: Query, node: Node, reader: Access) -> tuple[Callable[[], 
 
     def run() -> LogAnswer:
         entries: list[bytes] = []
-        proved, size_bytes = (prove(state, head.table, head.key), *certificate, first_height), 0
+        proof = prove(state, head.table, head.key) if is_certified else state.get(head.table, head.key)
+        proved, size_bytes = (proof or b"", *certificate, first_height), 0
         for header, batches, codes in blocks:
             columns = [core.scan_batch(batch, node.genesis.network_id, limits) for batch in batches]
             for number, entry in enumerate(node.application.log_entries(head, header, columns, codes)):
@@ -115,10 +122,12 @@ def _read_blocks(node: Node, head: LogHead, height: int) -> tuple[list[_Stored],
             break
         if height > head.previous_height:
             height = head.last_height
-        block = Block.decode(_kept(node.archive.final_block(height)))
+        is_newest = height == node.final_height  # The archive may not have it yet.
+        block = node.final_block if is_newest else Block.decode(_kept(node.archive.final_block(height)))
         batches = [_kept(node.batch(digest)) for digest in block.digests]
         if any(head.marker in batch for batch in batches):
-            blocks.append(_Stored(block.header, batches, _kept(node.archive.receipts(height))))
+            codes = node.final_outcome.codes if is_newest else _kept(node.archive.receipts(height))
+            blocks.append(_Stored(block.header, batches, codes))
         height, size_bytes = height + 1, size_bytes + sum(map(len, batches))
     return blocks, height
 

@@ -253,7 +253,8 @@ class LogAnswer(Reply):
     """A page of a proved log. The next one begins at ``next_height``, after ``next_skip`` entries of that block.
 
     ``proof`` shows the log's row under the first of the ``headers``, and ``finalisation`` certifies the last of them.
-    The node has pruned its blocks below ``first_height``.
+    The node has pruned its blocks below ``first_height``. If no certificate was asked for, ``proof`` is the row itself
+    after the block of the only header.
     """
 
     proof: bytes

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager, closing
 import pytest
 import trio
 
-from p2pledger import Client, Ledger
+from p2pledger import Client, InvalidInput, Ledger
 from p2pledger.client.api.client import Place
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica import feed
@@ -21,6 +21,7 @@ from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory,
 
 CHANNEL = {"owner": "bank", "channel": "store"}
 LINES = [b"one", b"two", b"three"]
+REFUSED = "close_channel", {"owner": "bank", "channel": "missing"}
 
 
 @asynccontextmanager
@@ -164,3 +165,31 @@ async def test_each_entry_arrives_on_an_idle_network_at_any_place_in_an_epoch(tm
         for _ in range(30):
             await replica.submit(b"")
     assert len({entry.height % 7 for entry in replica.machine.entries}) > 2
+
+
+async def test_a_trusted_node_needs_no_certificate_and_gives_the_same_state(tmp_path):
+    certificates = []
+
+    def note(finalisation):
+        certificates.append(finalisation)
+        return finalisation
+
+    async with network(tmp_path, 4, changing(2, note)) as connect, connect(1) as own, connect() as other:
+        async with replicate(own, Journal(), **CHANNEL, by="bank", trust_node=True) as trusting:
+            refused = await other.all_of([("append_entry", {**CHANNEL, "by": "bank", "data": "00"}), REFUSED])
+            assert not refused.ok
+            for number in range(10):  # The epoch changes meanwhile.
+                await trusting.submit(b"%d" % number)
+            exported, position = trusting.export(), trusting.position
+        assert position == len(LINES) + 10
+        assert set(certificates) == {b""}
+        async with replicate(other, Journal(), **CHANNEL) as verifying:
+            await verifying.wait_for(position)
+            assert verifying.export() == exported
+
+
+async def test_trust_needs_a_ledger_with_one_node(tmp_path):
+    async with network(tmp_path, 2) as connect, connect() as ledger:
+        with pytest.raises(InvalidInput, match="uses one node"):
+            async with replicate(ledger, Journal(), **CHANNEL, trust_node=True):
+                pass
