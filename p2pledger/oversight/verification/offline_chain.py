@@ -274,7 +274,8 @@ class Chain:
     def _screened(self, transactions: Iterable[bytes]) -> Checked:
         genesis, max_work = self.genesis, block_limits(self.state).batch_work
         signed = tuple(transactions)
-        if signed and not isinstance(signed[0], bytes | bytearray | memoryview):  # The core checks the others.
+        first: object = signed[0] if signed else b""
+        if not isinstance(first, bytes | bytearray | memoryview):  # The core checks the others.
             hint = "Sign the operations, and pass even one transaction in a list"
             raise InvalidInput("transactions must be a list of bytes", hint=hint, code="usage")
         return check_transactions(signed, genesis.network_id, genesis.parameters, self._next_rules, max_work)
