@@ -16,7 +16,7 @@ from tests.test_reference_pages import commands_of
 
 NO_LISTS = {
     "they act, and report the result": "cluster up, cluster kill, cluster restart, cluster down, cluster restore, "
-    "link up, link earmark, link refuse, link finish, "
+    "cluster add, link up, link earmark, link refuse, link finish, "
     "import, captable import, audit check, audit acknowledge, verify, node doctor, report costs, "
     "network validators propose, network validators approve, market venue apply, market venue conformance",
     "they describe one thing": "company ballot show, company campaign show, "

@@ -372,6 +372,9 @@ def walk_with_seizures(seed, count):
 def test_the_walk_mixes_unfinished_seizures_and_unread_locks_with_everything(short_pages, monkeypatch):
     monkeypatch.setattr(held, "MAX_SPOTS", 1)
     monkeypatch.setattr(sums, "ENCUMBRANCE_PAGE", 1)
-    worked = walk_with_seizures(28, 300).worked
+    for seed in range(28, 38):  # Each new operation changes what a seed draws.
+        worked = walk_with_seizures(seed, 300).worked
+        if worked["seize_shares"] and worked["sum_buckets"]:
+            break
     assert worked["seize_shares"]
     assert worked["sum_buckets"]
