@@ -120,7 +120,7 @@ class Node(ABC):
         """It was started, and is gone."""
 
     @abstractmethod
-    async def _launch(self, reports: int, orders: int) -> None:
+    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
         """Starts it with its ends of the two pipes; they are closed here when this returns. Sets ``identity``."""
 
     @abstractmethod
@@ -160,18 +160,23 @@ class Node(ABC):
         Its clock starts with this skew. One that is closed is opened again. It then takes the port that it had, if that
         is free, and so does any with ``keeps_port``.
         """
+        # Nodes of earlier releases cannot start closed. A clock that is to be ahead can be set after the start.
+        waits = self.is_closed or keeps_port or skew_ms < 0
         if not self.is_closed:
-            await self._start()
-        self._order({"open": self.port if self.is_closed or keeps_port else 0, "skew_ms": skew_ms})
+            await self._start(waits)
+        if waits:
+            self._order({"open": self.port if self.is_closed or keeps_port else 0, "skew_ms": skew_ms})
+        elif skew_ms:
+            self._order({"skew_ms": skew_ms})
         self.state, self.port, self.votes, self.failure = "starting", 0, None, ""
         self.is_paused = self.is_closed = False
 
-    async def _start(self) -> None:
+    async def _start(self, is_closed: bool) -> None:
         assert not self.is_running
         ready_read, ready_write = os.pipe()
         control_read, self._control = os.pipe()
         try:
-            await self._launch(ready_write, control_read)
+            await self._launch(ready_write, control_read, is_closed)
         except BaseException:
             os.close(ready_read)
             os.close(self._control)

@@ -35,11 +35,11 @@ class NodeProcess(Node):
         """There was a process, and it is gone."""
         return self._process is not None and not self.is_running
 
-    async def _launch(self, reports: int, orders: int) -> None:
+    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
         command = module_command("p2pledger.server", str(self.directory))  # The same command in every release.
         with self.output.open("ab") as output:
             self._process = await trio.lowlevel.open_process(
-                [*command, "--ready-fd", str(reports), "--control-fd", str(orders), "--closed"],
+                [*command, "--ready-fd", str(reports), "--control-fd", str(orders), *["--closed"] * is_closed],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -76,7 +76,7 @@ class NodeInThread(Node):
     def has_ended(self) -> bool:
         return self._ended is not None and self._ended.is_set()
 
-    async def _launch(self, reports: int, orders: int) -> None:
+    async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
         reports, orders = os.dup(reports), os.dup(orders)
         ended, scope, home = trio.Event(), trio.CancelScope(), trio.lowlevel.current_trio_token()
 
@@ -85,7 +85,8 @@ class NodeInThread(Node):
             try:
                 with scope:
                     async with trio.lowlevel.FdStream(orders) as stream:
-                        await run_by_orders(load_config(self.directory), reporter, stream, trio.Event(), is_closed=True)
+                        config = load_config(self.directory)
+                        await run_by_orders(config, reporter, stream, trio.Event(), is_closed=is_closed)
             except Exception as error:  # It ends this node alone. A bug is in its log, with the traceback.
                 reason = leaves(error)[0]
                 reporter.tell(error=str(reason) or repr(reason), code=getattr(reason, "code", "crashed"))
