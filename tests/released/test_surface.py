@@ -49,6 +49,12 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str) -> None:
     found = [fault for fault in found if "securities_root(): later was" not in fault]
     # Three commands had two options --draft, and the optional one hid the required one, so that every call failed.
     found = [fault for fault in found if not fault.endswith("-draft --draft may not be left out any more")]
+    # These take more than they did: any number of nodes, and lists whose repetition used to drop the earlier items.
+    wider = ("cluster logs, argument 1: values was 1 and is -1", ": again was False and is True")
+    # Their former defaults still apply, except with the new options --since and --from.
+    wider += tuple(f"cluster logs {name}: default was 40 and is None" for name in ("--lines", "-n"))
+    wider += tuple(f"tune {name}: default was 4 and is None" for name in ("--validators", "-n"))
+    found = [fault for fault in found if not fault.endswith((*wider, "tune --by: default was 'CCDC' and is ''"))]
     assert not found, "\n" + "\n".join(found)
 
 

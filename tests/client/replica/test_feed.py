@@ -144,6 +144,7 @@ async def test_pruned_entries_are_reported_and_a_snapshot_replaces_them(tmp_path
         while (await ledger.client.storage()).first_height <= height + 2:
             (await ledger.market.open_channel(owner="bank", channel="other")).check()
         (await ledger.market.append_entry(**CHANNEL, by="bank", data=b"five".hex())).check()
+        (await ledger.market.open_channel(owner="bank", channel="other")).check()  # Its block certifies that entry.
         with pytest.raises(EntriesPruned, match=r"after position 0 .* start_from"):
             async with replicate(ledger, Journal(), **CHANNEL):
                 pass

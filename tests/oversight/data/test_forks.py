@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Asset, Holding, Table
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.history.marks import UNKEPT_KINDS
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.rules import load_rules
 from p2pledger.oversight.data.source import Selection, Source
@@ -30,6 +31,7 @@ from tests.oversight.data.forking import Walked
 from tests.oversight.data.markets import rebuild_index
 
 pytestmark = pytest.mark.slow
+UNKEPT = {*VIEW_INDEX_KINDS, *UNKEPT_KINDS}
 
 
 def read(past: Past, name: str, selection: Selection | None = None) -> list[dict[str, Any]]:
@@ -82,7 +84,7 @@ def test_every_holding_at_every_height_is_that_of_the_state(walked: Walked, past
         assert parts(read(past, "register", Selection(0, height))) == expected, height
         assert +Counter(changed) == +moved == +Counter(expected), height
         for table in set(Table) - {Table.REPLAY} if height % 25 == 0 else (Table.LOCKS, Table.ENCUMBRANCES):
-            kept = [row for row in rows(state, table) if table != VIEW_INDEX_TABLE or row[0][0] not in VIEW_INDEX_KINDS]
+            kept = [row for row in rows(state, table) if table != VIEW_INDEX_TABLE or row[0][0] not in UNKEPT]
             assert list(rows(past.index.at(height), table)) == kept, (height, table)
 
 
