@@ -186,6 +186,9 @@ class Worlds:
         for node, is_followed in was_closed.items():
             if not is_followed or node.state == "starting":
                 self._follow(node)
+        # A node takes no command while it writes its new peers to the disk, so a trade could overtake ``advance``.
+        with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
+            await _of_all((node for node in was_closed if node.is_ready), Node.standing)
 
 
 def _one_of(standings: Sequence[Standing]) -> Standing | None:
