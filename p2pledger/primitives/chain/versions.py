@@ -107,6 +107,16 @@ class Gate(Enum):
     FLAGS_BY_ASSET = 6, "A regulatory order or a debt adds to the cost of a block only in the assets that it concerns."
     SIMPLE_DEALINGS = 6, "Trading orders, instructions, allocations and crossings are simple, and may bear surcharges."
     POOLS_HAVE_NO_LEGS = 6, "An instruction with a leg of a pool's account is always refused; the core accepted it."
+    EVENTS_IN_DATE_ORDER = 6, "Corporate events of linked securities take effect in date order, however late they run."
+    WAITING_ACTIONS_STAY_LOCAL = 6, "A waiting reorganisation holds up only its securities, and no regulatory order."
+    OPEN_BUSINESS_FOLLOWS = 6, "The cost of a reorganisation depends on the open business in its security."
+    ONE_COMMIT_POINT = 6, "A reorganisation cancels and takes nothing until it is sure to complete in usable assets."
+    CLAIMS_FOLLOW_OUTTURNS = 6, "Every claim on reorganised units follows into the outturns that were received."
+    SEGREGATED_ASSETS = 6, "Assets that are held for others never pay the holder's own debts."
+    LIMITS_SPAN_REGISTERS = 6, "Limits on the issue of an instrument count its units in all registers."
+    DAY_ORDERS_END_WITH_DAY = 6, "A day order ends with its trading day, also during a stop or an outage."
+    RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding that returns to a debtor pays its creditors first."
+    ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since
