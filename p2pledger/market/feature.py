@@ -23,6 +23,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation, Original
 from p2pledger.market.reading.indexes import Index, by_table
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
@@ -275,12 +276,14 @@ class Follower(Generic[RowT]):
                 a bounded part and return True to be called again. Except in CHECK it must not refuse (see
                 ``move.force``). If it writes rows in new units that would be visited later, it calls ``change.skip``
     ``prefix``  the prefix of an asset's rows, if their keys allow it; otherwise all rows of the kind are scanned
+    ``gate``    the gate that adds it. It runs after the older followers of its stage, whose numbers are stored
     """
 
     row: type[RowT]
     stage: Stage
     visit: Callable[[Books, BlockContext, Change, bytes, RowT], bool | None]
     prefix: Callable[[bytes], bytes] | None = None
+    gate: Gate | None = None
 
 
 @dataclass(frozen=True, slots=True)

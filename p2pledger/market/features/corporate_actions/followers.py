@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -28,10 +28,16 @@ _ROWS_PER_COST: Final = 32
 """So many rows that a follower need not visit cost as much as one that it does."""
 
 
+def _followers_of(catalogue: Catalogue, place: BlockContext, stage: Stage) -> list[Follower[Any]]:
+    """Return the followers of a stage. An upgrade only appends to them, because it may come in mid-stage."""
+    followers = (each for each in catalogue.reorganisation if isinstance(each, Follower) and each.stage is stage)
+    in_force = (each for each in followers if each.gate is None or place.has(each.gate))
+    return sorted(in_force, key=lambda each: each.gate.since if each.gate else 0)
+
+
 def run_followers(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     """Visit the next rows of the current follower that name the asset."""
-    stage = Stage[row.step.name]
-    followers = [each for each in catalogue.reorganisation if isinstance(each, Follower) and each.stage is stage]
+    followers = _followers_of(catalogue, place, Stage[row.step.name])
     if row.follower >= len(followers):
         return next_step(row), 1
     follower, change, budget = followers[row.follower], Change(books, row.terms, row.circulating), page_size(place)
