@@ -28,7 +28,7 @@ from p2pledger.market.conditions.instruments import InstrumentGuard, IssueGuard
 from p2pledger.market.conditions.limits import TrustGuard
 from p2pledger.market.conditions.money import MONEY_GUARD, MONEY_SUPPLY_GUARD
 from p2pledger.market.conditions.omnibus import OmnibusGuard
-from p2pledger.market.conditions.order_guard import ORDER_GUARD
+from p2pledger.market.conditions.order_guard import ORDER_GUARD, require_no_waiting_order, require_not_frozen_for_all
 from p2pledger.market.conditions.permissions import PLAIN, PermissionGuard, presumed_flags
 from p2pledger.market.conditions.pools import PoolGuard
 from p2pledger.market.conditions.programs import ProgramGuard
@@ -156,6 +156,25 @@ def ask_guards(books: Books, place: BlockContext, movement: Movement, account: b
     for guard in GUARDS if asset_flags or account_flags else ():
         if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place):
             (guard.leaving if account == movement.source else guard.entering)(books, place, movement)
+
+
+def require_movable(books: Books, place: BlockContext, movement: Movement, *, has_prior_right: bool = False) -> None:
+    """Refuse a movement on which a step that cannot be undone relies. It writes nothing, and needs no balance.
+
+    Every guard is asked, as for a voluntary movement. If the receiver is not known yet, name the source as the target.
+    The asset must not be frozen for all holders. Encumbered units that a regulatory order waits for serve only a claim
+    that is older than the order (``has_prior_right``).
+    """
+    if movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
+        for supply_guard in SUPPLY_GUARDS:
+            if _exists(supply_guard, place):
+                supply_guard.judge(books, place, movement)
+    for account in dict.fromkeys((movement.source, movement.target)):
+        if account is not None:
+            ask_guards(books, place, movement, account)
+    require_not_frozen_for_all(books, place, movement.asset)
+    if movement.source is not None and movement.source_spot.reference and not has_prior_right:
+        require_no_waiting_order(books, place, movement.asset, movement.source, movement.source_spot)
 
 
 def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:

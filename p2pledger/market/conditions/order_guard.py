@@ -19,13 +19,14 @@ from dataclasses import dataclass
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
     Attachment,
     OrderOver,
+    OrderRow,
     attachments_of,
     change_over,
     name_of,
@@ -33,7 +34,7 @@ from p2pledger.market.conditions.orders import (
     takes_of,
     taking,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -81,6 +82,22 @@ class OrderGuard:
             if movement.source_spot.bucket is Bucket.SETTLING and movement.target != movement.source:
                 _hold_proceeds(books, place, movement, movement.target)
             yield from _catch_credit(books, place, movement.asset, movement.target, amount)
+
+
+def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Refuse an asset that no holder can use."""
+    for key, _ in books.rows(OrderOver, NOBODY + asset):
+        if (order := books.row(OrderRow, key[48:])) is not None and order.stands_at(place.time_ms):
+            raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
+
+
+def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> None:
+    """Refuse encumbered units that an order holds or waits for. A prior right must not be a way around the order."""
+    for held in holds_on(books, place, asset, account, spot):
+        raise Refused(Reason.ORDER_STOPS, rule=name_of(held.order))
+    for identifier, _, _, over in attachments_of(books, place, account, asset):
+        if any(each.spot == spot for each in over.attached):
+            raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))
 
 
 def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
