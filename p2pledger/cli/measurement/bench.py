@@ -9,9 +9,11 @@ import typer
 
 from p2pledger.cli.measurement.bench_options import (
     EngineOption,
+    LimitOption,
     NetworkOption,
     OutOption,
     ResultsArgument,
+    RetriesOption,
     RunsOption,
     SecondsOption,
     SeedOption,
@@ -358,12 +360,8 @@ def bench_finality(
     engine: EngineOption = "simplex",
     seconds: SecondsOption = 20.0,
     warmup: WarmupOption = 3.0,
-    limit: Annotated[
-        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
-    ] = 10.0,
-    retries: Annotated[
-        bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
-    ] = True,
+    limit: LimitOption = 10.0,
+    retries: RetriesOption = True,
     runs: RunsOption = 3,
     seed: SeedOption = 1,
     network: NetworkOption = None,

@@ -10,7 +10,9 @@ from typing import Annotated
 import typer
 
 from p2pledger.cli.measurement.bench_options import (
+    LimitOption,
     OutOption,
+    RetriesOption,
     SecondsOption,
     SeedOption,
     WarmupOption,
@@ -55,12 +57,8 @@ def load(
     ] = None,
     seconds: SecondsOption = 20.0,
     warmup: WarmupOption = 3.0,
-    limit: Annotated[
-        float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
-    ] = 10.0,
-    retries: Annotated[
-        bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
-    ] = True,
+    limit: LimitOption = 10.0,
+    retries: RetriesOption = True,
     runs: Annotated[int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row.")] = 1,
     generator: Annotated[
         str, typer.Option("--generator", metavar="I/N", help="This is generator I of N, which share a --start.")

@@ -31,6 +31,12 @@ OutOption = Annotated[
     Path | None, typer.Option("--out", metavar="DIR", help="The result folder; a new one by default.")
 ]
 EngineOption = Annotated[str, typer.Option("--engine", help="The consensus engine: simplex, pow, pos, dpos or poa.")]
+LimitOption = Annotated[
+    float, typer.Option("--limit", min=0.1, max=1e9, help="Seconds after which a client stops waiting.")
+]
+RetriesOption = Annotated[
+    bool, typer.Option("--retries/--no-retries", help="Whether to resend transactions that a busy node rejects.")
+]
 ResultsArgument = Annotated[Path, typer.Argument(help="A result folder.")]
 RunsOption = Annotated[
     int, typer.Option("--runs", min=1, max=10_000, help="Repetitions of each row, each in a fresh process.")

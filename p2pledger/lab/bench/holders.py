@@ -22,10 +22,10 @@ from p2pledger.lab.bench.coupon import Phase, phase_of
 from p2pledger.lab.bench.register import CASH_PER_HOLDER, MONEY, SHARE, Action, Register
 from p2pledger.market.history.by_account import history_of
 from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.market.index.follower import without_collector
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.garbage import without_collector
 from p2pledger.primitives.names import AssetKind, account_named
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History

@@ -14,7 +14,7 @@ import os
 import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -69,6 +69,7 @@ from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.garbage import without_collector
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
@@ -320,7 +321,7 @@ class _Network:
                 nursery.start_soon(_require_opening, load)
                 nursery.start_soon(self._follow_height, desk, ahead_s / 4)
                 nursery.start_soon(note_first_height)
-                with ahead_of_others(), _without_collections():
+                with ahead_of_others(), without_collector():
                     await load.run(None if start_ms is None else start_ms / 1000 - offset_s)
                 nursery.cancel_scope.cancel()
         blocks = max(0, load.last_height - height)
@@ -386,15 +387,3 @@ async def _require_opening(load: Generator) -> None:
         await load.opened.wait()
         return
     raise CannotConnect(f"no node accepted the generator within {_CONNECT_WITHIN_S:g} s")
-
-
-@contextmanager
-def _without_collections() -> Iterator[None]:
-    """A garbage collection in the window would be a stall of the generator, not of the ledger."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()

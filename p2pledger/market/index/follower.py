@@ -10,9 +10,7 @@ first block on. Beside a pruned store it begins with the snapshot that the store
 
 from __future__ import annotations
 
-import gc
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -30,6 +28,7 @@ from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.garbage import without_collector
 from p2pledger.primitives.responses.history import History
 
 __all__ = ["Follower"]
@@ -44,18 +43,6 @@ _STATE_ROWS_PER_ITEM: Final = 2
 So their memory is bounded by the state's."""
 _FAR_BEHIND: Final = 4
 """Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
-
-
-@contextmanager
-def without_collector() -> Iterator[None]:
-    """Blocks make many tuples and no cycles, which the garbage collector would only traverse again and again."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
 
 
 class Follower:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import gc
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import astuple, dataclass, field
 from functools import partial
 from math import ceil, inf
@@ -24,6 +22,7 @@ from p2pledger.lab.sim.timed import Costs, TimedNetwork, Usage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.garbage import without_collector
 from p2pledger.primitives.names import AssetKind
 
 LIMIT_S: Final = 10.0
@@ -143,7 +142,7 @@ class Trial:
 
     def _run(self, count: int, within_s: float, show: Callable[[float], None]) -> None:
         network, began_us = self.network, self.network.now_us
-        with _without_collections():
+        with without_collector():
             while len(network.settled_us) < count and network.now_us - began_us < 1e6 * within_s:
                 network.run_until(network.now_us + _STRIDE_US)
                 show((network.now_us - began_us) / 1e6)
@@ -187,15 +186,3 @@ class Trial:
 
     def _usage(self) -> list[float]:
         return [sum(column) for column in zip(*(astuple(each.usage) for each in self.network.validators), strict=True)]
-
-
-@contextmanager
-def _without_collections() -> Iterator[None]:
-    """A garbage collection would walk the objects of all validators, at the expense of one."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
