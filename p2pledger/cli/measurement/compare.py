@@ -12,6 +12,7 @@ import typer
 from p2pledger.cli.measurement.bench_options import ResultsArgument
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit, table
+from p2pledger.lab.bench.significance import DRIFT
 
 if TYPE_CHECKING:
     from p2pledger.lab.bench.compare import Difference
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 def bench_compare(
     before: ResultsArgument,
     after: Annotated[Path, typer.Argument(help="Another result folder of the same load.")],
+    tolerance: Annotated[
+        float, typer.Option(metavar="PERCENT", help="The change to allow for a drift of the machine, from 0 to 50.")
+    ] = 100 * DRIFT,
     as_json: JsonOption = False,
 ) -> None:
     """Compare the latency, throughput and failures of two settings, versions or machines.
@@ -35,7 +39,7 @@ def bench_compare(
     from p2pledger.lab.bench.results import Results
 
     pair = Results.open(before), Results.open(after)
-    lines, changed = compare(*pair), changes(*pair)
+    lines, changed = compare(*pair, tolerance=tolerance / 100), changes(*pair)
     worse = any(line.verdict == "worse" for line in lines)
     if as_json:
         lists = {"changes": list(map(asdict, changed)), "differences": list(map(asdict, lines))}

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 from p2pledger.lab.bench import finality, gossip
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import NATIVE
-from p2pledger.lab.bench.significance import MIN_RUNS, Runs, has_enough_runs, increased, runs_needed
+from p2pledger.lab.bench.significance import DRIFT, MIN_RUNS, Runs, has_enough_runs, increased, runs_needed
 from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.load.market_flow import INVESTORS
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -109,11 +109,14 @@ class _Figure(NamedTuple):
         return _WEIGHTS.get(self.line.figure, 1.0) * (2 if self.line.row == _ALL_ROWS else 1)
 
 
-def compare(before: Results, after: Results) -> list[Difference]:
+def compare(before: Results, after: Results, *, tolerance: float = DRIFT) -> list[Difference]:
     """Return a verdict on each figure of each row. Between equal systems, any is "worse" at most once in twenty times.
 
+    A figure must change by more than ``tolerance``, a share from 0 to 0.5, beyond the noise between runs.
     Raises InvalidInput for results that are partial, damaged, or of different loads.
     """
+    if not 0 <= tolerance <= 0.5:
+        raise InvalidInput("the tolerance must lie between 0 and 50 %", code="usage")
     kind = _check(before, after)
     ones, others = _loads(before, kind), _loads(after, kind)
     if not (shared := [load for load in ones if load in others]):
@@ -125,7 +128,7 @@ def compare(before: Results, after: Results) -> list[Difference]:
         entries += _entries(kind, (one, other), (runs[: rounds[0]], other_runs[: rounds[1]]))
     entries += _over_all_rows(kind, [entry for entry in entries if isinstance(entry, _Figure)])
     figures = [entry for entry in entries if isinstance(entry, _Figure)]
-    verdicts = iter(_verdicts(figures))
+    verdicts = iter(_verdicts(figures, tolerance))
     lines = [next(verdicts) if isinstance(entry, _Figure) else entry for entry in entries]
     for load, (row, _) in (ones | others).items():
         if load not in shared:
@@ -238,9 +241,10 @@ def _over_all_rows(kind: _Kind, figures: Sequence[_Figure]) -> Iterator[_Figure]
             yield _Figure(_line(_ALL_ROWS, name, *means), (before, after))
 
 
-def _verdicts(figures: Sequence[_Figure]) -> Iterator[Difference]:
+def _verdicts(figures: Sequence[_Figure], tolerance: float) -> Iterator[Difference]:
     costs, weights = [figure.costs for figure in figures], [figure.weight for figure in figures]
-    worse, better = increased(costs, weights), increased([(after, before) for before, after in costs], weights)
+    worse = increased(costs, weights, tolerance)
+    better = increased([(after, before) for before, after in costs], weights, tolerance)
     lossy = {
         line.row
         for (line, (before, after)), is_worse in zip(figures, worse, strict=True)
@@ -256,7 +260,7 @@ def _verdicts(figures: Sequence[_Figure]) -> Iterator[Difference]:
             yield replace(line, why=f"too few runs to tell: each result needs {MIN_RUNS}", runs_needed=MIN_RUNS)
         elif line.figure in _FLAGS:
             yield replace(line, why="within the noise")
-        elif needed := runs_needed(runs):
+        elif needed := runs_needed(runs, tolerance):
             yield replace(line, why=f"too noisy to tell: each result needs about {needed} runs", runs_needed=needed)
         else:
             yield replace(line, verdict="same")

@@ -8,8 +8,8 @@ have twenty splits: fewer runs can show nothing at this level.
 
 Four choices adapt the test to benchmarks:
 
-- It tests logarithms, and subtracts ``TOLERANCE`` from the real increase. Results are measured at different times, and
-  a machine drifts. This only makes alarms rarer.
+- It tests logarithms, and subtracts a tolerance from the real increase. This only makes alarms rarer. If one side is
+  measured after the other, all its runs share the machine's drift, which the splits cannot see (``DRIFT``).
 - A constant is added to each standard deviation, so that a figure which hardly varies does not decide every split.
 - Figures may have weights. Any weights keep the error rate, if they do not depend on the data.
 - The split that swaps both sides is left out. Its score is high whenever a figure has decreased, so one improvement
@@ -30,6 +30,9 @@ Runs = tuple[Sequence[float], Sequence[float]]
 """One positive figure of each run, before and after."""
 
 TOLERANCE: Final = 0.05
+"""For runs that alternate."""
+DRIFT: Final = 0.15
+"""The tolerance for results that were measured one after the other."""
 MIN_RUNS: Final = 3
 """On each side. Uneven numbers also do if they have enough splits, such as two and five."""
 _ONE_IN: Final = 20
@@ -41,7 +44,7 @@ def has_enough_runs(before: int, after: int) -> bool:
     return comb(before + after, before) >= _ONE_IN
 
 
-def increased(figures: Sequence[Runs], weights: Sequence[float] = ()) -> list[bool]:
+def increased(figures: Sequence[Runs], weights: Sequence[float] = (), tolerance: float = TOLERANCE) -> list[bool]:
     """Return for each figure whether it has grown by more than the tolerance.
 
     All figures come from the same runs, in the same order. Between equal systems, the chance of any True is at most
@@ -57,10 +60,10 @@ def increased(figures: Sequence[Runs], weights: Sequence[float] = ()) -> list[bo
     rivals = (split for split in splits if split not in (real, swapped))
     scores = sorted(max(weight * _statistic(values, split) for values, weight in weighted) for split in rivals)
     threshold = max(0.0, scores[-(len(splits) // _ONE_IN)])
-    return [weight * _statistic(values, real, log(1 + TOLERANCE)) > threshold for values, weight in weighted]
+    return [weight * _statistic(values, real, log(1 + tolerance)) > threshold for values, weight in weighted]
 
 
-def runs_needed(runs: Runs) -> int:
+def runs_needed(runs: Runs, tolerance: float = TOLERANCE) -> int:
     """Return 0 if a figure differs by under a quarter and cannot have doubled or halved, else the runs that would tell.
 
     The number is an estimate for each side.
@@ -72,7 +75,7 @@ def runs_needed(runs: Runs) -> int:
     if abs(difference) < min(log(1.25), log(2) - 3 * deviation * sqrt(1 / len(before) + 1 / len(after))):
         return 0
     # The usual formula for two samples. Four standard errors give a power of 90 % among some twenty figures.
-    return max(min(len(before), len(after)) + 2, ceil(2 * (4 * deviation / log(2 / (1 + TOLERANCE))) ** 2))
+    return max(min(len(before), len(after)) + 2, ceil(2 * (4 * deviation / log(2 / (1 + tolerance))) ** 2))
 
 
 def _splits(count: int, total: int) -> Iterator[set[int]]:

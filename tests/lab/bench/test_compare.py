@@ -45,6 +45,15 @@ def test_latency_is_worse_better_or_the_same(measure):
     assert verdicts(before, measure(10.4)) == SAME
 
 
+def test_a_drift_of_the_machine_is_allowed_for_unless_the_tolerance_is_lowered(measure):
+    before, after = measure(10), measure(11.8)
+    assert verdicts(before, after) == SAME
+    assert {line.figure for line in compare(before, after, tolerance=0.02) if line.verdict == "worse"} >= {"p50_ms"}
+    for tolerance in -0.01, 0.51, float("nan"):
+        with pytest.raises(InvalidInput, match="tolerance"):
+            compare(before, after, tolerance=tolerance)
+
+
 def test_throughput_is_compared(measure):
     fast, slow = measure(committed_per_s=900.0), measure(committed_per_s=450.0)
     assert verdicts(fast, slow) == SAME | {"committed_per_s": "worse"}
@@ -115,7 +124,7 @@ def test_too_few_runs_cannot_tell_and_say_how_many_are_needed(measure, runs):
 def test_noise_that_could_hide_a_doubling_is_not_called_the_same(tmp_path):
     noisy = results(tmp_path / "noisy", *(run("fixed:1", [ms] * 9) for ms in (5, 10, 20)))
     line = compare(noisy, noisy)[0]
-    assert (line.verdict, line.why) == ("not comparable", "too noisy to tell: each result needs about 38 runs")
+    assert (line.verdict, line.why) == ("not comparable", "too noisy to tell: each result needs about 51 runs")
 
 
 def test_an_incorrect_run_is_worse_without_a_test(measure):

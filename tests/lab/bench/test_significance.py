@@ -5,7 +5,7 @@ from math import exp, prod, sqrt
 
 import pytest
 
-from p2pledger.lab.bench.significance import has_enough_runs, increased, runs_needed
+from p2pledger.lab.bench.significance import DRIFT, TOLERANCE, has_enough_runs, increased, runs_needed
 from tests.sizes import sized
 
 RATES = 4
@@ -33,13 +33,13 @@ def measured(chance, noise, level, runs, latencies=(1,) * RATES, throughputs=(1,
     return list(zip(*rounds, strict=True))
 
 
-def alarms(trials, noise, level, runs=(3, 3), shared=0.0, among=slice(None), **change):
+def alarms(trials, noise, level, runs=(3, 3), shared=0.0, among=slice(None), tolerance=TOLERANCE, **change):
     """Return the share of the comparisons in which one of the figures ``among`` all is worse."""
     chance, found = random.Random(f"{noise} {level} {runs}"), 0
     for _ in range(trials):
         before = measured(chance, noise, level, runs[0], shared=shared)
         after = measured(chance, noise, level, runs[1], shared=shared, **change)
-        found += any(increased(list(zip(before, after, strict=True)), WEIGHTS)[among])
+        found += any(increased(list(zip(before, after, strict=True)), WEIGHTS, tolerance)[among])
     return found / trials
 
 
@@ -66,13 +66,13 @@ def test_three_runs_find_a_doubled_latency_and_a_halved_throughput(noise, level,
     if (noise, level) == ("two levels", 0.3):
         power = 0.5  # The levels differ by a factor of 1.8, so chance alone often looks like a doubling.
     trials = sized(100, full=2_000)
-    assert alarms(trials, noise, level, among=LATENCIES, latencies=[2] * RATES) >= power
-    assert alarms(trials, noise, level, among=THROUGHPUTS, throughputs=[0.5] * RATES) >= power
+    assert alarms(trials, noise, level, among=LATENCIES, tolerance=DRIFT, latencies=[2] * RATES) >= power
+    assert alarms(trials, noise, level, among=THROUGHPUTS, tolerance=DRIFT, throughputs=[0.5] * RATES) >= power
 
 
 @pytest.mark.parametrize("noise", NOISES)
 def test_a_change_at_one_rate_is_found_beside_a_larger_improvement(noise):
-    assert alarms(50, noise, 0.1, among=slice(0, 1), latencies=[2, 1, 1, 0.1]) >= 0.9
+    assert alarms(50, noise, 0.1, among=slice(0, 1), tolerance=DRIFT, latencies=[2, 1, 1, 0.1]) >= 0.9
 
 
 def test_a_change_within_the_tolerance_is_not_reported_however_steady():
