@@ -13,7 +13,8 @@ A task has no receipt, so its handler records success or failure in the task's o
 or another error is a fault (``market/containment.py``): the task's writes are discarded, the task is parked, and the
 queue continues. Before rules version 5 a task that refuses is dropped, and other errors stop the node.
 
-A task that has read an asset in the middle of its reorganisation is undone too, and postponed until that has ended.
+A task that has to wait for an asset's closed register (``conditions/reorganisations.py``) is undone too, and postponed
+until that register reopens.
 
 A market-wide stop postpones the tasks of business in the same way (``features/orders/stop.py``).
 
@@ -30,15 +31,22 @@ from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import NOTHING_DUE, DueDone, Fault
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
-from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
-from p2pledger.market.conditions.reorganisations import must_wait
+from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
+from p2pledger.market.conditions.reorganisations import (
+    closed_before,
+    conversion_of,
+    converting_among,
+    must_wait,
+    put_conversion,
+)
 from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
     end_record_dates,
+    hold_parked,
 )
 from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
@@ -57,6 +65,19 @@ __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
 """So many faulted tasks use up a block's budget. Their real cost is unknown."""
+_EARLIER_WORK: Final = OPEN_TASKS | {
+    DueKind.RECORD_DATE,
+    DueKind.RECORD_HOLDERS,
+    DueKind.REORGANISE,
+    DueKind.COUNT_HOLDERS,
+    DueKind.MERGE_HOLDER,
+    DueKind.CERTIFY_HOLDERS,
+    DueKind.OFFERING,
+    DueKind.SALE,
+}
+"""The tasks that run while a register waits, because its reorganisation may wait for them. They begin no delivery."""
+_RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.RECORD_DATE})
+"""The tasks after which held record dates may end."""
 
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
@@ -106,7 +127,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
             break
         branch.delete(Table.DUE, key)
         spent += run.task(item)
-        run.is_paused = item.kind is DueKind.REORGANISE and _is_paused(branch, place)  # It may release record dates.
+        spent += run.end_released_dates(item)
     if place.has(Gate.NO_FAULT_NO_PENALTY):
         books = Books(branch)
         note_block(books, place, waited_since_ms, next_due_ms(branch))
@@ -121,13 +142,41 @@ def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resu
     run.open_block()
     budget, is_paused = place.spec.parameters.due_per_block, _is_paused(branch, place)
     spent = budget if is_resuming or is_paused else 0
-    while spent < budget and (page := branch.scan(Table.DUE, limit=1)):
+    while spent < budget and not run.is_paused and (page := branch.scan(Table.DUE, limit=1)):
         item = DueItem.of(page[0][0])
         if item.time_ms > place.time_ms:
             break
         branch.delete(Table.DUE, page[0][0])
-        spent += run.task(item) if item.kind in OPEN_TASKS else run.postpone(item, 1)
-    return DueDone(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_resuming or is_paused)
+        if item.kind in OPEN_TASKS or _is_converting(Books(branch), place, item):
+            spent += run.task(item)
+            spent += run.end_released_dates(item)
+        else:
+            spent += run.postpone(item, 1)
+    is_paused = is_resuming or is_paused or run.is_paused
+    return DueDone(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_paused)
+
+
+def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
+    """A conversion that has begun completes in a stop. Otherwise its register would refuse what a stop leaves open."""
+    is_task = item.kind is DueKind.REORGANISE and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
+    return is_task and conversion_of(books, item.reference) is not None
+
+
+def awaited_register(before: Books, books: Books, place: BlockContext, item: DueItem) -> bytes | None:
+    """Return the asset whose closed register makes the result of a task void, or None.
+
+    ``before`` is the state before the task. Before rules version 6 the asset is not noted, and the result is empty.
+    """
+    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        return b"" if must_wait(books) else None
+    if not (closed := sorted(books.assets_read(AssetFlag.CLOSED))):
+        return None
+    if asset := converting_among(before, closed, item.reference if item.kind is DueKind.REORGANISE else b""):
+        return asset
+    if item.kind in _EARLIER_WORK or books.is_closing_cycle:
+        return None
+    due_ms = require_action(before, item.reference).pay_ms if item.kind is DueKind.PAY_HOLDERS else item.time_ms
+    return closed_before(before, closed, due_ms) or None
 
 
 def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
@@ -163,6 +212,25 @@ class _Run:
             self._proposal(timer)
         books = Books(self._branch)
         progress.request_next_block(books, self._place)
+        self._end_dates_singly(books, joint)
+
+    def end_released_dates(self, item: DueItem) -> int:
+        """End the record dates that have waited for a task, and pause if some remain. Return the cost."""
+        if item.kind not in _RELEASING or not _is_paused(self._branch, self._place):
+            return 0
+        books, cost = Books(self._branch), 0
+        if self._place.has(Gate.EVENTS_IN_DATE_ORDER):
+            try:
+                cost = end_record_dates(books, self._place)
+                self._post(books)
+            except Exception as error:
+                self._end_dates_singly(Books(self._branch), contain(error, self._place, "timers", b""))
+            self.is_paused = _is_paused(self._branch, self._place)
+        else:
+            self.is_paused = item.kind is DueKind.REORGANISE
+        return cost
+
+    def _end_dates_singly(self, books: Books, joint: Fault) -> None:
         record_dates = detach_record_dates(books, self._place)
         self._post(books)
         for item in record_dates:
@@ -189,8 +257,9 @@ class _Run:
         except Exception as error:
             if books.used_core and (isinstance(error, Refused) or is_rule_fault(error)):
                 return self._by_rule_alone(item, books)
-            if (isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books):
-                return self.postpone(item, 1)
+            if isinstance(error, Refused) or is_rule_fault(error):
+                if (asset := awaited_register(Books(self._branch), books, place, item)) is not None:
+                    return self.postpone(item, 1, asset)
             if isinstance(error, Refused) and not place.has(Gate.FAULTS_ARE_CONTAINED):
                 self.dropped.append(item)
                 return 1
@@ -199,9 +268,11 @@ class _Run:
             books = TaskBooks(self._branch, uses_core=False)
             cost = -(-place.spec.parameters.due_per_block // _MAX_FAULTS)
             park(books, item, Parked(place.height, place.time_ms, _parties_or_none(books, item)))
+            if item.kind is DueKind.RECORD_DATE and place.has(Gate.EVENTS_IN_DATE_ORDER):
+                _hold_if_possible(books, place, item)
         else:
-            if must_wait(books):
-                return self._by_rule_alone(item, books) if books.used_core else self.postpone(item, cost)
+            if (asset := awaited_register(Books(self._branch), books, place, item)) is not None:
+                return self._by_rule_alone(item, books) if books.used_core else self.postpone(item, cost, asset)
         self._post(books)
         return cost
 
@@ -210,11 +281,22 @@ class _Run:
         books.undo_runs()
         return self.task(item, in_bulk=False)
 
-    def postpone(self, item: DueItem, cost: int) -> int:
+    def postpone(self, item: DueItem, cost: int, asset: bytes = b"") -> int:
         books = Books(self._branch)
-        postpone(books, item)
+        postpone(books, item, asset)
+        if asset and item.kind is DueKind.REORGANISE and (conversion := conversion_of(books, item.reference)):
+            put_conversion(books, self._place, item.reference, replace(conversion, waits_for=asset))
         self._post(books)
         return cost
+
+
+def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
+    """Closing the register may meet the same fault as the record date. It stays open then."""
+    try:
+        hold_parked(books, place, item.reference)
+    except Exception as error:
+        if not (isinstance(error, Refused) or is_rule_fault(error)):
+            raise
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:

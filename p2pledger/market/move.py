@@ -32,7 +32,7 @@ from p2pledger.market.conditions.order_guard import ORDER_GUARD, require_no_wait
 from p2pledger.market.conditions.permissions import PLAIN, PermissionGuard, presumed_flags
 from p2pledger.market.conditions.pools import PoolGuard
 from p2pledger.market.conditions.programs import ProgramGuard
-from p2pledger.market.conditions.reorganisations import converting_asset, register_closed
+from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
 from p2pledger.market.conditions.restrictions import RestrictionGuard
 from p2pledger.market.holdings.buckets import Spot, put_into, require_in, take_from
 from p2pledger.market.holdings.movement import Cause, Guard, Movement, SupplyGuard
@@ -101,7 +101,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     require_amount(amount)
     account_flags = 0 if target is None else require_account(books, target).flags
     row = require_asset(books, asset)
-    if row.flags & _CLOSED and not books.is_reorganising and converting_asset(books) == asset:
+    if row.flags & _CLOSED and not books.is_reorganising and asset in converting_assets(books):
         raise register_closed(asset)
     if source is not None and changes_hands:
         owner = books.account(source)

@@ -52,10 +52,11 @@ DELETED_WHEN_FINISHED = {
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
     "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting",
     "payments": "Waiting",
-    "orders": "OrderOver Seizing Restated NativeFreeze",
+    "orders": "OrderOver Seizing Restated DeferredOrder NativeFreeze",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
-    "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed",
+    "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
+    " FollowedIn PostponedFor",
     "repo": "DebtRow RepoUnder",
     "cap_table": "GrantOfClass GrantOfHolder",
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",

@@ -15,7 +15,7 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.obligations.rows import Obligation
@@ -342,7 +342,7 @@ def test_objects_end_alike_if_everybody_tries_in_every_block_of_the_conversion(a
         }
     assert has_jumped
     assert not waiting
-    assert not converting_asset(world.books)
+    assert not converting_assets(world.books)
     world.set_parameters(due_per_block=1_000)
     world.do(later, *SIDES)
     enforce(world, cases)

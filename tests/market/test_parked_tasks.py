@@ -7,6 +7,7 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market import agenda
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions import corporate_actions
+from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.faults import views
 from p2pledger.market.features.governance import progress
 from p2pledger.market.features.settlement.fails.outages import Outages
@@ -211,7 +212,7 @@ def late_record_date(monkeypatch):
     actions = [test_servicing.announced(world, asset=asset) for asset in (BOND, SHARE)]
     set_claim_days = corporate_actions.set_claim_days
     monkeypatch.setattr(
-        corporate_actions, "set_claim_days", lambda books, asset: 1 // (asset != BOND) and set_claim_days(books, asset)
+        record_dates, "set_claim_days", lambda books, asset: 1 // (asset != BOND) and set_claim_days(books, asset)
     )
     world.may_fault = True
     assert [each.item for each in world.wait_until(at(TODAY + 1) + HOUR_MS).faults] == ["record_date"]

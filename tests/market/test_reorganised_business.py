@@ -11,7 +11,7 @@ from p2pledger.market.conditions.holders import holder_count, miscounts
 from p2pledger.market.conditions.instruments import instrument_of
 from p2pledger.market.conditions.orders import name_of
 from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.moments import DAY
@@ -514,7 +514,7 @@ def test_a_permission_is_enacted_while_an_asset_in_its_scope_converts():
     terms = announce(world, MANDATORY["split"])
     carry_out(world, terms, Step.PREPARE)
     enact(world, changes.SetPermission("small", Effect.DENY, 0, b"", (Transfer.code,), register=b"CSDC", most_amount=9))
-    assert converting_asset(world.books) == SHARE
+    assert converting_assets(world.books) == [SHARE]
     assert carry_out(world, terms).lapsed == ""
     world.refuse("not_permitted", Transfer(ALICE, BOB, SHARE, 10), "alice")
     assert world.free("alice", SHARE) == 2_000

@@ -420,8 +420,9 @@ def test_a_stop_over_a_campaigns_vote_leaves_time_for_a_second_report():
     campaigns.report(world, made)
 
 
-def test_rights_can_be_funded_and_exercised_after_a_stop_over_their_deadline():
+def test_version_5_moves_the_deadline_of_rights_past_a_stop():
     world = reorganising.with_outturns(founded())
+    world.rules_version = 5
     terms = reorganising.announce(world, reorganising.MANDATORY["lapse_of_rights"], days=1)
     world.pass_days(((terms.record_day * DAY_MS + 12 * HOUR_MS) - world.now_ms) / DAY_MS)
     stopped(world, world.now_ms + 3 * DAY_MS)
@@ -434,8 +435,9 @@ def test_rights_can_be_funded_and_exercised_after_a_stop_over_their_deadline():
     assert check_invariants(world.version) == []
 
 
-def test_rights_survive_a_stop_if_their_record_date_cannot_move():
+def test_rights_survive_a_stop_if_version_5_cannot_move_their_record_date():
     world = reorganising.with_outturns(founded())
+    world.rules_version = 5
     rights, new_share = reorganising.MANDATORY["lapse_of_rights"], reorganising.NEW_SHARE
     terms = reorganising.announce(world, rights)
     split = reorganising.terms_of(ReorganisationKind.SPLIT, reorganising.outturn(new_share, 2), asset=new_share)

@@ -176,7 +176,17 @@ _NO_HOLDING: Final = Holding()
 class Books:
     """Typed rows over a ``Readable``. Missing holdings and locks are rows of zeros, and rows of zeros are not kept."""
 
-    __slots__ = ("_journal", "_seen", "_state", "is_deferred", "is_reorganising", "notes_made", "signed", "told")
+    __slots__ = (
+        "_journal",
+        "_seen",
+        "_state",
+        "is_closing_cycle",
+        "is_deferred",
+        "is_reorganising",
+        "notes_made",
+        "signed",
+        "told",
+    )
 
     def __init__(self, state: Readable) -> None:
         self._state = state
@@ -186,6 +196,8 @@ class Books:
         """What rules have to say beside the rows that they write, for ``report.py``. No part of the state."""
         self.is_deferred = False
         """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
+        self.is_closing_cycle = False
+        """Whether a task has advanced the close of a netting cycle, which a waiting register does not postpone."""
         self.is_reorganising = False
         """Whether these are the books of the running reorganisation, to which its asset's register is open."""
         self.signed: SignedTransaction | None = None

@@ -23,23 +23,18 @@ version 5 an action that has paid income leaves the flag and its dates in place 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from enum import IntEnum
 from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, Holding, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, AssetFlag, Holding, PartRow, Table
 from p2pledger.market.conditions.custody import Beneficiary, allocated, beneficiary_key
-from p2pledger.market.conditions.instruments import circulating, is_mirror
 from p2pledger.market.conditions.needed import Need
-from p2pledger.market.conditions.parties import same_party
-from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.retired import missing
-from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -61,7 +56,6 @@ __all__ = [
     "RecordGuard",
     "actions_of",
     "brings_claim",
-    "end_record_days",
     "holders_behind",
     "is_record_date_overdue",
     "open_actions_of",
@@ -383,83 +377,6 @@ def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
     """Return whether a record date has passed, and the ledger has not ended it yet."""
     first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
     return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
-
-
-def end_record_days(
-    books: Books,
-    place: BlockContext,
-    budget: int = U64_MAX,
-    put_off: Callable[[Books, BlockContext, bytes, ActionRow], bool] | None = None,
-) -> None:
-    """What comes first in a block: from here on the holders of these assets are known, whatever moves then.
-
-    It is not queued with the scheduled tasks, because a transaction of the same block could then precede it. It stops
-    when ``budget`` is spent: a record date costs the number of its asset's open actions. ``put_off`` may move a
-    reorganisation's record date instead, and says whether it has.
-    """
-    if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
-        if any(books.rows(ActionOf)):
-            books.put(Resumed, Resumed.key(), Resumed())
-            schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
-    for key, _ in books.rows(RecordDay):
-        if int.from_bytes(key[1:9], "big") > place.time_ms or budget <= 0:
-            break
-        identifier = key[9:41]
-        row = require_action(books, identifier, or_for_vote=True)
-        books.put(RecordDay, key, None)
-        if row.is_for_vote:
-            budget -= _record_for_vote(books, identifier, row)
-            continue
-        budget -= len(open_actions_of(books, row.terms.asset))
-        is_reorganisation = row.terms.kind is ActionKind.REORGANISATION
-        closure = books.row(Closure, Closure.key(row.terms.asset))
-        if closure is not None and (is_reorganisation or closure.record_ms < row.record_ms):
-            continue  # This date concerns the new units, so the reorganisation ends it afterwards.
-        if is_reorganisation and put_off is not None and put_off(books, place, identifier, row):
-            budget -= 1
-            continue
-        if is_reorganisation:
-            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED))
-            books.put(Closure, Closure.key(row.terms.asset), Closure(identifier, row.record_ms))
-            set_asset_flag(books, row.terms.asset, AssetFlag.CLOSED, True)
-            schedule(books, row.record_ms, DueKind.REORGANISE, identifier)
-            continue
-        if row.terms.kind is ActionKind.REDEMPTION:
-            due = payment_for(row.terms, circulating(books, row.terms.asset))
-            put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
-            set_asset_flag(books, row.terms.asset, AssetFlag.MATURED, True)
-            if not books.is_empty(Table.ORDER_BOOKS):
-                schedule(books, place.time_ms, DueKind.DELIST_BOOKS, row.terms.asset.ljust(32, b"\0"))
-            schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
-            continue
-        put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
-        set_asset_flag(books, row.terms.asset, AssetFlag.RECORDED, True)
-        set_claim_days(books, row.terms.asset)
-        if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
-            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
-
-
-def _record_for_vote(books: Books, identifier: bytes, row: ActionRow) -> int:
-    """Begin to record a class in every register to which its units can have crossed. Return the cost.
-
-    A register that is closed for an earlier reorganisation comes here again when it reopens. No units cross meanwhile.
-    """
-    home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
-    is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None
-    for asset, other in registers.items():
-        is_same = (other.kind, other.decimals) == (registers[home].kind, registers[home].decimals)
-        is_same = is_same and same_party(books, other.issuer, row.terms.by) and not is_mirror(books, asset)
-        if asset != home and (is_resumed or not is_same):
-            continue
-        record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
-        books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
-        closure = books.row(Closure, Closure.key(asset))
-        if closure is None or closure.record_ms >= row.record_ms:
-            each = replace(each, status=ActionStatus.RECORDING)
-            set_asset_flag(books, asset, AssetFlag.RECORDED, True)
-            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
-        put_action(books, record, each)
-    return len(registers)
 
 
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:

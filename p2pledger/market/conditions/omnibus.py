@@ -12,7 +12,7 @@ another (compare Uniform Commercial Code, section 8-503 (b)). If they are many, 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from hashlib import sha256
 from typing import TYPE_CHECKING, ClassVar, Final
 
@@ -75,6 +75,11 @@ def _defer_if_seizing(books: Books, account: bytes, asset: bytes) -> bool:
         return False
     books.is_deferred |= (Seizing.table, key) not in books.written()
     return True
+
+
+def is_being_seized(books: Books, assets: Collection[bytes]) -> bool:
+    """Return whether a seizure of customers' shares in one of these assets is unfinished."""
+    return any(row.asset in assets for _, row in books.rows(Seizing))
 
 
 def require_no_seizure(books: Books, account: bytes, asset: bytes) -> None:

@@ -4,57 +4,89 @@ A reorganisation converts each *position* separately: an account's free units, e
 customer's share in an omnibus account. All outturns, cash for fractions included, go to the spot of the old units, so
 a pledge or an escrow keeps its value.
 
-The work spreads over blocks, so the asset's register is *closed* (flag CLOSED) from the end of the record date:
+The work spreads over blocks, so the asset's register is *closed* (flag CLOSED) from the end of the record date. It is
+also closed while a record date waits for an earlier event (``features/corporate_actions/event_order.py``). A closed
+register first *waits*, with all units as they were, and then *converts*:
 
-    a transaction that reads the asset's row       is refused with ``register_closed``
-    a scheduled task that reads it                 runs on the old units until the conversion begins, and is then
-                                                   postponed until it has ended (``agenda.py``)
+    what reads the asset's row             while it waits                       while it converts
+    an ordinary transaction                ``register_closed``                  ``register_closed``
+    an operation that is open in a stop    accepted, if no units change hands   ``register_closed``
+    a regulatory order                     accepted                             ``features/orders/deferral.py``
+    a task due up to the closure           runs                                 postponed
+    a later task                           postponed (``agenda.py``)            postponed
 
 No rule has to know this, provided that it reads the asset (``require_asset``) before it relies on a quantity of it.
-One asset converts at a time. ``features/corporate_actions/reorganising.py`` has the stages.
+Before rules version 6 a waiting register refuses all transactions and postpones no task.
+
+One asset converts at a time, unless its task is parked. ``features/corporate_actions/reorganising.py`` has the stages.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from fractions import Fraction
 from hashlib import sha256
 from itertools import islice
-from typing import ClassVar, NamedTuple
+from typing import Annotated, ClassVar, NamedTuple
 
 from p2pledger.engine.ledger.books import Books, Row
-from p2pledger.engine.ledger.rule import Refused, require_asset
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 
 @dataclass(frozen=True, slots=True)
 class Closure(PartRow):
-    """Under an asset with the flag CLOSED: the reorganisation that has closed its register, and since when."""
+    """Under an asset with the flag CLOSED: the action that has closed its register.
+
+    The asset's record dates up to ``record_ms`` have ended, and later ones wait.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 20
 
     action: bytes
     record_ms: int
+    is_held: Annotated[bool, since(6)] = False
+    """Whether the action's own record date waits. Otherwise it is a reorganisation whose turn has come."""
+    grace_end_ms: Annotated[int, since(6)] = 0
+    """The end of the reorganisation's grace period, or of its record date if it has none; 0 until that is decided."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conversion(Formed):
+    """A reorganisation that is running. ``asset`` is empty once its register has reopened.
+
+    ``scope`` sets its working rows apart from those of other conversions: its asset, or empty if it began before rules
+    version 6. ``waits_for`` is another converting asset, for which its task is postponed.
+    """
+
+    action: bytes
+    asset: bytes
+    scope: bytes = b""
+    waits_for: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)
 class Converting(PartRow):
-    """A single row: the reorganisation that is running. ``asset`` is empty once its register has reopened."""
+    """A single row: the running reorganisations. Before rules version 6 there is one, in the first two fields."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 21
 
     action: bytes
     asset: bytes
+    conversions: Annotated[tuple[Conversion, ...], since(6)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,8 +132,16 @@ class Followed(PartRow):
     kind: ClassVar[int] = 24
 
 
-def followed_key(table: Table, key: bytes) -> bytes:
-    return Followed.key(sha256(bytes((table,)) + key).digest())
+@dataclass(frozen=True, slots=True)
+class FollowedIn(PartRow):
+    """Replaces ``Followed`` for a conversion that has a scope: under the scope, and the same hash."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 41
+
+
+def followed_kind(scope: bytes) -> type[PartRow]:
+    return FollowedIn if scope else Followed
 
 
 class Term(NamedTuple):
@@ -171,6 +211,12 @@ class Change:
     def is_mandatory(self) -> bool:
         return self.terms.is_mandatory
 
+    @property
+    def endangers_options(self) -> bool:
+        """Whether options may lose value: shares get an outturn, or money for fractions, and options get neither."""
+        is_reverse_split = self.is_rescaling and self.kept < 1
+        return not self.kept or is_reverse_split or self.terms.kind is ReorganisationKind.SPIN_OFF
+
     def credits(self, units: int, called: int | None = None) -> list[Credit]:
         """Return all that replaces so many units, what is kept of the asset first. Amounts may exceed 64 bits.
 
@@ -216,7 +262,15 @@ class Change:
 
     def skip(self, books: Books, kind: type[Row], key: bytes) -> None:
         """Note that a row is in new units already, so that no follower visits it any more."""
-        books.put(Followed, followed_key(kind.table, key), Followed())
+        notes, note = self._note(books, kind, key)
+        books.put(notes, note, notes())
+
+    def is_skipped(self, books: Books, kind: type[Row], key: bytes) -> bool:
+        return books.row(*self._note(books, kind, key)) is not None
+
+    def _note(self, books: Books, kind: type[Row], key: bytes) -> tuple[type[PartRow], bytes]:
+        notes = followed_kind(scope := scope_of(books, self.asset))
+        return notes, notes.key(scope, sha256(bytes((kind.table,)) + key).digest())
 
 
 def note_reorganised(books: Books, terms: AnnounceReorganisation, circulating: int, record_ms: int) -> None:
@@ -299,10 +353,66 @@ def outturn_since(
     return amounts
 
 
-def converting_asset(books: Books) -> bytes:
-    """Return the asset whose positions may be partly old and partly new; empty if there is none."""
+def conversions(books: Books) -> tuple[Conversion, ...]:
     row = books.row(Converting, Converting.key())
-    return b"" if row is None else row.asset
+    return () if row is None else row.conversions or (Conversion(row.action, row.asset),)
+
+
+def _put_conversions(books: Books, place: BlockContext, running: Sequence[Conversion]) -> None:
+    if not running:
+        books.put(Converting, Converting.key(), None)
+    elif place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        books.put(Converting, Converting.key(), Converting(b"", b"", tuple(running)))
+    else:
+        books.put(Converting, Converting.key(), Converting(running[0].action, running[0].asset))
+
+
+def put_conversion(books: Books, place: BlockContext, action: bytes, row: Conversion | None) -> None:
+    """Add, change or delete a conversion. Others stop waiting for an asset that no longer converts."""
+    running = [each for each in conversions(books) if each.action != action] + ([row] if row else [])
+    assets = {each.asset for each in running}
+    _put_conversions(books, place, [x if x.waits_for in assets else replace(x, waits_for=b"") for x in running])
+
+
+def conversion_of(books: Books, action: bytes) -> Conversion | None:
+    return next((each for each in conversions(books) if each.action == action), None)
+
+
+def scope_of(books: Books, asset: bytes) -> bytes:
+    """Return the scope of a converting asset's working rows."""
+    return next((each.scope for each in conversions(books) if each.asset == asset), b"")
+
+
+def converting_assets(books: Books) -> list[bytes]:
+    """Return the assets whose positions may be partly old and partly new."""
+    return [each.asset for each in conversions(books) if each.asset]
+
+
+def converting_among(books: Books, assets: Iterable[bytes], action: bytes = b"") -> bytes:
+    """Return the first of these assets that is converting; empty if there is none.
+
+    For a running reorganisation, ``action``, its own asset does not count, nor one whose conversion waits for it.
+    """
+    running = {each.asset: each for each in conversions(books) if each.asset}
+    for asset in assets:
+        other = running.get(asset)
+        while other is not None and other.action != action:
+            if other.waits_for not in running:
+                return asset
+            other = running[other.waits_for]
+    return b""
+
+
+def closed_before(books: Books, assets: Iterable[bytes], time_ms: int) -> bytes:
+    """Return the first of these assets whose register was closed before a time; empty if there is none."""
+    closures = ((asset, books.row(Closure, Closure.key(asset))) for asset in assets)
+    return next((asset for asset, row in closures if row is not None and row.record_ms < time_ms), b"")
+
+
+def grace_period_of(books: Books, place: BlockContext, asset: bytes) -> Closure | None:
+    """Return an asset's closure, if its reorganisation is in its grace period."""
+    closure = books.row(Closure, Closure.key(asset))
+    return closure if closure is not None and place.time_ms < closure.grace_end_ms else None
 
 
 def register_closed(asset: bytes) -> Refused:
@@ -316,6 +426,6 @@ def require_none_closed(books: Books) -> None:
 
 
 def must_wait(books: Books) -> bool:
-    """Return whether a scheduled task has read the asset that is converting, so that its result is void."""
+    """Return whether a scheduled task has read a converting asset, so that its result is void."""
     closed = () if books.is_reorganising else books.assets_read(AssetFlag.CLOSED)
-    return bool(closed) and converting_asset(books) in closed
+    return bool(closed) and bool(converting_among(books, closed))

@@ -60,7 +60,6 @@ from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, en
 from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
 from p2pledger.market.conditions.membership import require_may_sign
-from p2pledger.market.conditions.reorganisations import require_none_closed
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
     contain,
@@ -69,6 +68,7 @@ from p2pledger.market.containment import (
     is_rule_fault,
     require_default_interpreter,
 )
+from p2pledger.market.execution.closed_registers import require_registers_open
 from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import Surcharges
@@ -486,9 +486,9 @@ def _execute_operations(
                 RULES[type(operation)].execute(books, operation, place)
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
-                    require_none_closed(books)  # A mix of old and new units may be the cause.
+                    require_registers_open(books, place, operation)  # A mix of old and new units may be the cause.
                 raise
-            require_none_closed(books)
+            require_registers_open(books, place, operation)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)
     books.encode_rows()

@@ -6,7 +6,7 @@ order: by time, then kind, then reference. The rules that create, change and end
 
 A task whose handler has faulted is *parked*: it leaves the queue, and waits for a retry. To its feature it is still
 scheduled, only late, so unscheduling it also deletes the parked row. A retry therefore never runs an obsolete task.
-A task that is *postponed* until a reorganisation has ended is treated alike.
+A task that is *postponed* until a register reopens or a market-wide stop ends is treated alike.
 """
 
 from __future__ import annotations
@@ -86,6 +86,7 @@ class DueKind(IntEnum):
     FORGET_REFUSAL = 119
     CLEAR_POOL = 124
     FORGET_STAKE = 125
+    RESUME_TASKS = 126
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,10 +118,18 @@ class ParkedFor(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Postponed(PartRow):
-    """A task that waits for the end of a reorganisation or a market-wide stop, under its key in DUE."""
+    """A task that waits for a closed register or the end of a market-wide stop, under its key in DUE."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 27
+
+
+@dataclass(frozen=True, slots=True)
+class PostponedFor(PartRow):
+    """The index of postponed tasks, under the closed asset and the task's key in DUE. It may outlast its task."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 40
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,17 +185,33 @@ def park(books: Books, item: DueItem, row: Parked) -> None:
         books.put(ParkedFor, ParkedFor.key(party, task), ParkedFor())
 
 
-def postpone(books: Books, item: DueItem) -> None:
-    """Keep a task that is not in the queue until ``resume_postponed``."""
-    books.put(Postponed, Postponed.key(due_key(item.time_ms, item.kind, item.reference)), Postponed())
+def postpone(books: Books, item: DueItem, asset: bytes = b"") -> None:
+    """Keep a task that is not in the queue until ``resume_postponed``. It waits for the asset's register, if any."""
+    task = due_key(item.time_ms, item.kind, item.reference)
+    books.put(Postponed, Postponed.key(task), Postponed())
+    if asset:
+        books.put(PostponedFor, PostponedFor.key(asset, task), PostponedFor())
 
 
-def resume_postponed(books: Books, limit: int) -> int:
-    """Queue the next postponed tasks at their original times. Return their number."""
-    items = [DueItem.of(key[1:42]) for key, _ in islice(books.rows(Postponed), limit)]
-    for item in items:
-        schedule(books, item.time_ms, item.kind, item.reference)
-    return len(items)
+def resume_postponed(books: Books, limit: int, asset: bytes = b"") -> int:
+    """Queue the next postponed tasks, or those of one asset, at their original times. Return the rows read."""
+    if asset:
+        keys = [key for key, _ in islice(books.rows(PostponedFor, PostponedFor.prefix(asset)), limit)]
+        for key in keys:
+            books.put(PostponedFor, key, None)
+        tasks = [key[17:58] for key in keys]
+    else:
+        tasks = [key[1:42] for key, _ in islice(books.rows(Postponed), limit)]
+    for task in tasks:
+        if books.row(Postponed, Postponed.key(task)) is not None:
+            item = DueItem.of(task)
+            schedule(books, item.time_ms, item.kind, item.reference)
+    return len(tasks)
+
+
+def schedule_resumption(books: Books, asset: bytes = b"") -> None:
+    """Have ``resume_postponed`` called before any later task runs, so that all tasks keep their order."""
+    schedule(books, 0, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
 
 
 def _unpark(books: Books, task: bytes) -> None:

@@ -313,6 +313,7 @@ enum {
     DUE_FORGET_REFUSAL = 119,
     DUE_CLEAR_POOL = 124,
     DUE_FORGET_STAKE = 125,
+    DUE_RESUME_TASKS = 126,
 };
 
 /* The kind of the rows of parked tasks. */

@@ -36,6 +36,7 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.features.cap_table.classes import PoolRow, journal_for, pool_key, require_pool_covers
+from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -50,7 +51,6 @@ from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import GrantSplit, NewCertificate, Occasion
 from p2pledger.primitives.market.instruments import currency_is_valid
-from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.vesting import LAST_DAY, Instalment, Step, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -165,19 +165,13 @@ def open_grant(books: Books, asset: bytes, label: str) -> GrantRow:
     return row
 
 
-def endangers_options(change: Change) -> bool:
-    """Return whether options may lose value: shares get an outturn, or money for fractions, and options get neither."""
-    is_reverse_split = change.is_rescaling and change.kept < 1
-    return not change.kept or is_reverse_split or change.terms.kind is ReorganisationKind.SPIN_OFF
-
-
 def pending_changes(books: Books, asset: bytes) -> Iterator[tuple[Change, ActionRow]]:
     """Yield the announced mandatory reorganisations of an asset."""
     for identifier in involved_in(books, asset):
         row = books.row(Reorganisation, Reorganisation.key(identifier))
         if row and row.terms.asset == asset and row.terms.is_mandatory:
             action, change = require_action(books, identifier), Change(books, row.terms, circulating(books, asset))
-            if action.status is ActionStatus.ANNOUNCED:
+            if action.status is ActionStatus.ANNOUNCED or elections_end_ms(books, action) > action.record_ms:
                 yield change, action
 
 

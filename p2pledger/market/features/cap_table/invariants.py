@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import CertificateRow, ClassRow, GrantOfClass, HolderRow
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.cap_table.classes import PoolRow
 from p2pledger.market.features.cap_table.grants import GrantOfHolder, GrantRow, look_ups
 from p2pledger.primitives.names import asset_text
@@ -27,7 +27,7 @@ def check_cap_tables(state: Readable) -> Iterator[str]:
         if sums != [row.shares, row.unissued, row.options]:
             yield f"the sums of {asset_text(asset)} differ from its holders"
         held = {key: each.total for key, each in books.rows(Holding, asset)}
-        for key in () if asset == converting_asset(books) else sorted({*held, *own}):
+        for key in () if asset in converting_assets(books) else sorted({*held, *own}):
             holder = own.get(key, HolderRow())
             is_waiting = row.is_certifying and key > row.cursor and not holder.certificates
             if holder.shares - holder.unissued != held.get(key, 0) and not is_waiting:

@@ -33,7 +33,7 @@ from p2pledger.market.conditions.certificates import (
     require_class,
 )
 from p2pledger.market.conditions.corporate_actions import require_action
-from p2pledger.market.conditions.reorganisations import Change, Term
+from p2pledger.market.conditions.reorganisations import Change, Closure, Term
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.feature import Busy, Follower, Stage
 from p2pledger.market.features.cap_table import grants
@@ -107,11 +107,12 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
             require_authorised(books, require_class(books, part.asset), int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
             is_assumed = not change.parts[1:] and part.ratio >= 1
-    if row.options and grants.endangers_options(change) and not is_assumed:
+    if row.options and change.endangers_options and not is_assumed:
         notice_ms = require_action(books, change.id).record_ms - require_reorganisation(books, change.id).announced_ms
         if notice_ms < NOTICE_DAYS * DAY_MS:
             raise Refused(Reason.OPTIONS_VESTED, f"option holders need {NOTICE_DAYS} days' notice")
-        if is_hit(books, require_action(books, change.id).record_ms):  # The date could not move.
+        closure = books.row(Closure, Closure.key(change.asset))
+        if closure and not closure.grace_end_ms and is_hit(books, closure.record_ms):  # It began under version 5.
             raise Refused(Reason.OPTIONS_VESTED, "option holders could not exercise in a market-wide stop")
 
 

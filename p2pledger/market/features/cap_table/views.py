@@ -24,17 +24,17 @@ from p2pledger.market.conditions.certificates import (
     entry_key,
     require_class,
 )
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
 from p2pledger.market.features.cap_table.grants import (
     GrantOfHolder,
     GrantRow,
-    endangers_options,
     grant_id,
     grant_of,
     pending_changes,
 )
+from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
@@ -79,7 +79,7 @@ def _company(read: Reading, company: bytes) -> CompanyRow:
 
 def _settled_company(read: Reading, company: bytes) -> CompanyRow:
     row = _company(read, company)
-    if (asset := converting_asset(read.books)) in row.classes:
+    if asset := converting_among(read.books, row.classes):
         raise NoView("register_closed", f"{asset_text(asset)} is being reorganised. Ask again in a moment")
     return row
 
@@ -337,9 +337,12 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 continue
             asset = row.terms.asset
             deadlines = [
-                (action.record_ms, f"the {change.title}" if change.kept else "its class is exchanged")
+                (
+                    elections_end_ms(read.books, action),
+                    f"the {change.title}" if change.kept else "its class is exchanged",
+                )
                 for change, action in pending_changes(read.books, asset)
-                if endangers_options(change)
+                if change.endangers_options
             ]
             deadlines += [(row.expiry_ms, "it expires")] * (0 < row.terms.expiry_day <= today + _WARNING_DAYS)
             if deadlines and (quantity := row.exercisable(today)):

@@ -10,6 +10,10 @@ remaining principal, and the redemption pays the rest.
 A floating rate is fixed on its reset date, from the publishers named in the terms. Until one publishes, the bond waits
 and they have a task. If a record date passes meanwhile, the payment goes to the holders on the announcement date: the
 earlier register is no longer known.
+
+A stop, an outage or a backlog may delay a bond's task. From rules version 6 on, a timer among the record dates
+therefore stands at the end of the task's day: no payment that it announces has an earlier record date. If the timer is
+reached, the task runs at once, as of its own time, so the payments keep their dates.
 """
 
 from __future__ import annotations
@@ -29,9 +33,11 @@ from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
+    RecordDay,
     open_actions_of,
     require_action,
 )
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.contracts.terms import Terms
@@ -51,6 +57,7 @@ from p2pledger.market.features.contracts.terms import (
     unit_of,
 )
 from p2pledger.market.features.corporate_actions import servicing
+from p2pledger.market.features.corporate_actions.event_order import timer_key
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -93,6 +100,8 @@ class BondRow(PartRow):
     """The version under which its present terms were signed (``contracts/terms.py``)."""
     progress: Annotated[bytes, since(5)] = b""
     """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+    timer_ms: Annotated[int, since(6)] = 0
+    """The end of the day of ``next_ms``."""
 
 
 class ServiceBondRule:
@@ -128,6 +137,7 @@ class ServiceBondRule:
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
         _wake(
             books,
+            place,
             replace(
                 before, terms=operation, state=state, untold="", rules_version=recorded_rules(place), progress=progress
             ),
@@ -177,41 +187,63 @@ def _record_day(calendar: CalendarRow, terms: ServiceBond, day: int) -> int:
     return day
 
 
-def _wake(books: Books, row: BondRow, time_ms: int) -> None:
+def _wake(books: Books, place: BlockContext, row: BondRow, time_ms: int) -> None:
     """Writes the row, and lets the ledger go on at this time; 0: never."""
     reference = row.terms.asset + bytes(16)
     unschedule(books, row.next_ms, DueKind.BOND, reference)
     if time_ms:
         schedule(books, time_ms, DueKind.BOND, reference)
-    books.put(BondRow, BondRow.key(row.terms.asset), replace(row, next_ms=time_ms))
+    if row.timer_ms:
+        books.put(RecordDay, timer_key(row.timer_ms, reference), None)
+    timer_ms = 0
+    if time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+        calendar = calendar_of(books, Terms.decode(row.terms.terms, row.rules_version))
+        timer_ms = calendar.time_ms(calendar.day_of(time_ms) + 1, 0)
+    books.put(BondRow, BondRow.key(row.terms.asset), replace(row, next_ms=time_ms, timer_ms=timer_ms))
+    set_timer(books, row.terms.asset)
 
 
-def service_bond(books: Books, place: BlockContext, reference: bytes) -> int:
+def set_timer(books: Books, asset: bytes) -> None:
+    """Write the timer of a serviced bond, if it has one."""
+    if (row := books.row(BondRow, BondRow.key(asset))) is not None and row.timer_ms:
+        books.put(RecordDay, timer_key(row.timer_ms, asset + bytes(16)), RecordDay())
+
+
+def is_bond_timer(identifier: bytes) -> bool:
+    return not any(identifier[16:])
+
+
+def service_late_bond(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Serve a bond's timer. During a conversion it waits until the register reopens, which sets it again."""
+    return 1 if reference[:16] in converting_assets(books) else service_bond(books, place, reference, is_late=True)
+
+
+def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late: bool = False) -> int:
     """Scheduled task: fixes a bond's next rate, or announces its next payment."""
     asset = reference[:16]
     row = books.row(BondRow, BondRow.key(asset))
     assert row is not None, "a bond is due that has no terms"
     if require_asset(books, asset).flags & AssetFlag.MATURED:  # It was called before its time.
-        _wake(books, row, 0)
+        _wake(books, place, row, 0)
         return 1
     if not servicing.has_room(books, asset):
-        _wake(books, row, place.time_ms + RETRY_MS)
+        _wake(books, place, row, place.time_ms + RETRY_MS)
         return 1
     contract, mark = None, books.mark()
     try:
         state = State.decode(row.state)
         contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
         row = replace(row, progress=recorded_progress(contract, state))
-        _go_on(books, place, replace(row, untold=""), contract)
+        _go_on(books, replace(place, time_ms=row.next_ms) if is_late else place, replace(row, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
-            _wake(books, replace(row, untold=error.what), place.time_ms + RETRY_MS)
+            _wake(books, place, replace(row, untold=error.what), place.time_ms + RETRY_MS)
         # The terms ran to their end when they were signed, but not with these values and this calendar.
         elif place.has(Gate.CONTRACT_AMOUNTS_FIT):
-            _wake(books, replace(row, untold=STALLED), place.time_ms + DAY_MS)
+            _wake(books, place, replace(row, untold=STALLED), place.time_ms + DAY_MS)
         else:
-            _wake(books, row, 0)
+            _wake(books, place, row, 0)
     return cost_of(contract)
 
 
@@ -220,7 +252,7 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
     state, calendar = State.decode(row.state), calendar_of(books, contract.terms)
     ahead = [due for due in contract.agenda if (due.time, due.rank) > (state.time, state.rank) and due.type]
     if not ahead:
-        _wake(books, row, 0)
+        _wake(books, place, row, 0)
         return
     if ahead[0].type in FIXINGS:
         from_ms = next_ms(books, contract, state) or 0
@@ -241,7 +273,7 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
             if books.row(ActionRow, ActionRow.key(action.terms.id)) is None:
                 servicing.announce(books, action)
             row = replace(row, announced=row.announced + 1)
-    _wake(books, row, max(from_ms, place.time_ms))
+    _wake(books, place, row, max(from_ms, place.time_ms))
 
 
 def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | None:

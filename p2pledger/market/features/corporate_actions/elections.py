@@ -12,6 +12,7 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Booking, Position, pay_credits
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
@@ -50,7 +51,7 @@ class ElectRule:
         permissions.require(books, place, account, operation.code, asset=asset, amount=units)
         action = require_action(books, operation.action)
         terms = require_reorganisation(books, operation.action).terms
-        if action.status is not ActionStatus.ANNOUNCED or place.time_ms >= action.record_ms:
+        if action.status > ActionStatus.RECORDED or place.time_ms >= elections_end_ms(books, action):
             raise Refused(Reason.ACTION_CLOSED, "the time for elections has ended")
         _require(asset == terms.asset, "the action concerns another asset")
         _require(terms.is_elective and option <= terms.options, "the action has no such option")

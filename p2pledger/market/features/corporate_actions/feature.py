@@ -20,6 +20,7 @@ from p2pledger.market.conditions.reorganisations import (
     Converting,
     EarlierChange,
     Followed,
+    FollowedIn,
     Involved,
     Reorganised,
 )
@@ -46,12 +47,13 @@ from p2pledger.market.features.corporate_actions.causes import CAUSES
 from p2pledger.market.features.corporate_actions.explorer import EXPLORER
 from p2pledger.market.features.corporate_actions.invariants import check_actions, check_reorganisations
 from p2pledger.market.features.corporate_actions.record_dates import end_record_date
+from p2pledger.market.features.corporate_actions.register_closure import resume_after_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import AnnounceReorganisationRule
 from p2pledger.market.features.corporate_actions.reorganising import reorganise
 from p2pledger.market.features.corporate_actions.retention import RETENTIONS
 from p2pledger.market.features.corporate_actions.split_bonds import FOLLOWERS
-from p2pledger.market.holdings.due import DueKind, Postponed
+from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.market.buckets import Bucket
@@ -83,9 +85,11 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
             Reorganised,
             EarlierChange,
             Followed,
+            FollowedIn,
             Reorganisation,
             Election,
             Postponed,
+            PostponedFor,
         ),
         rules={
             **servicing.RULES,
@@ -99,6 +103,7 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
             DueKind.PAY_HOLDERS: servicing.pay_holders,
             DueKind.RESUME_ACTIONS: servicing.resume_actions,
             DueKind.REORGANISE: partial(reorganise, catalogue),
+            DueKind.RESUME_TASKS: resume_after_closure,
             DueKind.BOND: bonds.service_bond,
         },
         views=(
@@ -130,5 +135,6 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         retention=RETENTIONS,
         reorganisation=FOLLOWERS,
         identifiers=(Identified("action", ActionRow, lambda row: (), is_public),),
+        runs_in_stop=(DueKind.RESUME_TASKS,),
         explorer=EXPLORER,
     )

@@ -9,8 +9,6 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.reorganisations import (
     Change,
-    Followed,
-    followed_key,
 )
 from p2pledger.market.feature import Catalogue, Follower, Stage
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
@@ -50,7 +48,7 @@ def run_followers(catalogue: Catalogue, books: Books, place: BlockContext, row: 
     name = asset_text(asset).encode()
     for key, stored in page:
         names_asset = follower.prefix is not None or asset in key or asset in stored or name in stored
-        if names_asset and books.row(Followed, followed_key(kind.table, key)) is None:
+        if names_asset and not change.is_skipped(books, kind, key):
             spent += 1
             if (found := books.row(kind, key)) is not None and follower.visit(books, place, change, key, found):
                 return replace(row, after=after), budget

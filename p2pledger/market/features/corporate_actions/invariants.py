@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Asset, AssetFlag
 from p2pledger.market.conditions.corporate_actions import ActionOf, ActionRow, ActionStatus, require_action
-from p2pledger.market.conditions.reorganisations import Closure, Converting, Followed
+from p2pledger.market.conditions.reorganisations import Closure, Followed, FollowedIn, conversions
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
     Reorganisation,
@@ -17,7 +17,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.holdings.buckets import amount_in
-from p2pledger.market.holdings.due import Postponed
+from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor, is_scheduled
 from p2pledger.market.holdings.stop import current_stop
 
 
@@ -49,9 +49,25 @@ def check_reorganisations(state: Readable) -> Iterator[str]:
             yield f"reorganisation {identifier.hex()} has other elections than it counts"
         if require_action(books, identifier).status in (ActionStatus.RECORDED, ActionStatus.PAYING):
             closed.add(row.terms.asset)
+    closures = {key[1:17]: row for key, row in books.rows(Closure)}
+    for asset, closure in closures.items():
+        if closure.is_held and require_action(books, closure.action, or_for_vote=True).status is ActionStatus.ANNOUNCED:
+            closed.add(asset)
     flagged = {asset for asset, row in books.rows(Asset) if row.flags & AssetFlag.CLOSED}
-    if not closed == flagged == {key[1:17] for key, _ in books.rows(Closure)}:
-        yield "the closed registers are not those of the running reorganisations"
-    has_postponed = any(books.rows(Postponed)) and current_stop(books) is None
-    if books.row(Converting, Converting.key()) is None and (has_postponed or any(books.rows(Followed))):
-        yield "a reorganisation has left tasks or notes behind"
+    if not closed == flagged == closures.keys():
+        yield "the closed registers are not those of the running reorganisations and held record dates"
+    yield from _check_traces(books, closed)
+
+
+def _check_traces(books: Books, closed: set[bytes]) -> Iterator[str]:
+    def is_resuming(asset: bytes) -> bool:
+        return is_scheduled(books, 0, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
+
+    scopes, indexed = {each.scope for each in conversions(books)}, [key for key, _ in books.rows(PostponedFor)]
+    if any(key[1:17] not in closed and not is_resuming(key[1:17]) for key in indexed):
+        yield "tasks wait for a register that is open"
+    has_unindexed = {key[1:42] for key, _ in books.rows(Postponed)} - {key[17:58] for key in indexed}
+    if has_unindexed and current_stop(books) is None and b"" not in scopes and not is_resuming(b""):
+        yield "a reorganisation has left tasks behind"
+    if not {key[1:17] for key, _ in books.rows(FollowedIn)} | {b"" for _ in books.rows(Followed)} <= scopes:
+        yield "a reorganisation has left notes behind"

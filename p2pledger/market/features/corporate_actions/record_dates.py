@@ -1,27 +1,53 @@
 """Ends record dates at the start of a block: all together, or one at a time after a fault.
 
-No units may move between the end of a record date and the flag that guards its asset. From rules version 5 on a block
-does a bounded part of this work. If a record date is still overdue then, the block runs no scheduled tasks and defers
-its transactions with ``block_full``. Nothing can add work meanwhile, so the pause ends.
+From then on the holders are known, whatever moves. A record date has a timer (``RecordDay``) and no task, because a
+transaction could precede a task. From rules version 6 on, it ends only in its turn (``event_order.py``), and a serviced
+bond whose task is late has a timer too (``bonds.py``).
+
+Any number of record dates may end at once. From rules version 5 on a block does a bounded part of this work. If a
+record date is still overdue then, the block runs no scheduled tasks and defers its transactions with ``block_full``.
+Nothing can add work meanwhile, so the pause ends.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import takewhile
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Asset, AssetFlag, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.certificates import GrantOfClass
 from p2pledger.market.conditions.corporate_actions import (
+    ActionOf,
     ActionRow,
     ActionStatus,
     RecordDay,
-    end_record_days,
+    Resumed,
+    VoteRecord,
     is_record_date_overdue,
+    open_actions_of,
+    payment_for,
     put_action,
     require_action,
+    set_claim_days,
+)
+from p2pledger.market.conditions.instruments import circulating, is_mirror
+from p2pledger.market.conditions.omnibus import is_being_seized
+from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.reorganisations import Closure, closed_before
+from p2pledger.market.features.corporate_actions.bonds import is_bond_timer, service_late_bond
+from p2pledger.market.features.corporate_actions.event_order import (
+    earlier_events,
+    has_timer,
+    is_held,
+    put_closure,
+    release,
+    securities_in,
+    timer_key,
+    update_closure,
 )
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
@@ -29,31 +55,136 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 )
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
 from p2pledger.market.features.netting.closing import finish_pay_outs, pay_out_before_record_days
+from p2pledger.market.features.netting.reorganisation import is_in_cycle
 from p2pledger.market.features.orders.shares import finish_seizures
 from p2pledger.market.holdings.due import DueItem, DueKind, schedule, unschedule
+from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.stop import CURE_MS, is_hit
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
 
 MAX_STEPS: Final = 1_024
 """The budget of one block for each of the netting pay-outs, seizures and corporate actions at record dates."""
 
 
-def end_record_dates(books: Books, place: BlockContext) -> None:
-    """End the record dates that have passed, after the netting pay-outs and seizures that began before them."""
+def end_record_dates(books: Books, place: BlockContext) -> int:
+    """End the record dates that have passed, after the netting pay-outs and seizures that began before them.
+
+    Return the cost: for each record date, the number of its asset's open actions.
+    """
     if books.is_empty(RecordDay.table):  # Every block comes here, and one scan is cheaper than three.
-        return
+        return 0
     if not place.has(Gate.PAGED_RECORD_DATES):
         pay_out_before_record_days(books, place)
-        end_record_days(books, place)
-    elif not is_record_date_overdue(books, place) or (
-        finish_pay_outs(books, place, MAX_STEPS) and finish_seizures(books, place, MAX_STEPS)
-    ):
-        end_record_days(books, place, MAX_STEPS, _put_off)
+    elif is_record_date_overdue(books, place) and not _finish_movements(books, place):
+        return 0
+    if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
+        if any(books.rows(ActionOf)):
+            books.put(Resumed, Resumed.key(), Resumed())
+            schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
+    budget, spent = MAX_STEPS if place.has(Gate.PAGED_RECORD_DATES) else U64_MAX, 0
+    if place.has(Gate.EVENTS_IN_DATE_ORDER):
+        while spent < budget and (key := next(_passed_timers(books, place), None)):  # A bond may add timers.
+            spent += _serve_timer(books, place, key)
+        return spent
+    for key in _passed_timers(books, place):
+        if spent >= budget:
+            break
+        spent += _end(books, place, key[9:41], require_action(books, key[9:41], or_for_vote=True))
+    return spent
+
+
+def _finish_movements(books: Books, place: BlockContext) -> bool:
+    return finish_pay_outs(books, place, MAX_STEPS) and finish_seizures(books, place, MAX_STEPS)
+
+
+def _passed_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
+    timers = (key for key, _ in books.rows(RecordDay))
+    return takewhile(lambda key: int.from_bytes(key[1:9], "big") <= place.time_ms, timers)
+
+
+def _serve_timer(books: Books, place: BlockContext, key: bytes) -> int:
+    """Serve the first timer, or one of the same time that goes before it."""
+    identifier = key[9:41]
+    if is_bond_timer(identifier):
+        books.put(RecordDay, key, None)
+        return service_late_bond(books, place, identifier)
+    event = identifier, require_action(books, identifier, or_for_vote=True)
+    while earlier := next((each for each in earlier_events(books, *event) if has_timer(books, *each)), None):
+        event = earlier
+    return _end(books, place, *event)
+
+
+def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    """End or hold one record date, and return the cost."""
+    asset, is_reorganisation = row.terms.asset, row.terms.kind is ActionKind.REORGANISATION
+    books.put(RecordDay, timer_key(row.record_ms, identifier), None)
+    if row.is_for_vote:
+        return _record_for_vote(books, place, identifier, row)
+    cost = len(open_actions_of(books, asset))
+    if place.has(Gate.EVENTS_IN_DATE_ORDER):
+        if not is_held(books, identifier, row):
+            _take_effect(books, place, identifier, row)
+        update_closure(books, place, asset)
+        return cost + is_reorganisation
+    if closed_before(books, [asset], U64_MAX if is_reorganisation else row.record_ms):
+        return cost  # This date concerns the new units, so the reorganisation ends it afterwards.
+    if is_reorganisation and _put_off(books, place, identifier, row):
+        return cost + 1
+    _take_effect(books, place, identifier, row)
+    return cost
+
+
+def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> None:
+    asset = row.terms.asset
+    if row.terms.kind is ActionKind.REORGANISATION:
+        put_action(books, identifier, replace(row, status=ActionStatus.RECORDED))
+        put_closure(books, asset, Closure(identifier, row.record_ms))
+        schedule(books, row.record_ms, DueKind.REORGANISE, identifier)
+    elif row.terms.kind is ActionKind.REDEMPTION:
+        due = payment_for(row.terms, circulating(books, asset))
+        put_action(books, identifier, replace(row, status=ActionStatus.RECORDED, due=due))
+        set_asset_flag(books, asset, AssetFlag.MATURED, True)
+        if not books.is_empty(Table.ORDER_BOOKS):
+            schedule(books, place.time_ms, DueKind.DELIST_BOOKS, asset.ljust(32, b"\0"))
+        schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
+    else:
+        put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
+        set_asset_flag(books, asset, AssetFlag.RECORDED, True)
+        set_claim_days(books, asset)
+        if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, identifier)
+
+
+def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+    """Begin to record a class in every register to which its units can have crossed. Return the cost.
+
+    A register in which the date has to wait comes here again when its turn has come. No units cross meanwhile.
+    """
+    home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
+    is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None
+    is_ordered = place.has(Gate.EVENTS_IN_DATE_ORDER)
+    for asset, other in registers.items():
+        is_same = (other.kind, other.decimals) == (registers[home].kind, registers[home].decimals)
+        is_same = is_same and same_party(books, other.issuer, row.terms.by) and not is_mirror(books, asset)
+        if asset != home and (is_resumed or not is_same):
+            continue
+        record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
+        books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
+        if not (is_held(books, record, each) if is_ordered else closed_before(books, [asset], row.record_ms)):
+            each = replace(each, status=ActionStatus.RECORDING)
+            set_asset_flag(books, asset, AssetFlag.RECORDED, True)
+            schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
+        put_action(books, record, each)
+        if is_ordered:
+            update_closure(books, place, asset)
+    return len(registers)
 
 
 def _put_off(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> bool:
-    """Move a reorganisation's record date by a day, if a market-wide stop hits it and holders have to act before it.
+    """In rules version 5: move a reorganisation's record date if a market-wide stop hits it and holders have to act.
 
     The date stays if another action depends on it. Elections are open during a stop for that case.
     """
@@ -72,26 +203,42 @@ def _put_off(books: Books, place: BlockContext, identifier: bytes, action: Actio
         books, identifier, replace(action, terms=summary, record_ms=record_ms, pay_ms=record_ms, ex_ms=record_ms)
     )
     put_reorganisation(books, replace(row, terms=replace(terms, record_day=day)))
-    books.put(RecordDay, RecordDay.key(record_ms.to_bytes(8, "big"), identifier), RecordDay())
+    books.put(RecordDay, timer_key(record_ms, identifier), RecordDay())
     unschedule(books, action.record_ms, DueKind.REORGANISE, identifier)
     schedule(books, record_ms, DueKind.REORGANISE, identifier)
     return True
 
 
 def detach_record_dates(books: Books, place: BlockContext) -> list[DueItem]:
-    """Delete the timers of the record dates that have passed, and return a task for each."""
-    timers = (key for key, _ in books.rows(RecordDay))
-    keys = list(takewhile(lambda key: int.from_bytes(key[1:9], "big") <= place.time_ms, timers))
+    """Delete the timers that have passed, and return a task for each record date. A bond has its task already."""
+    keys = list(_passed_timers(books, place))
     for key in keys:
         books.put(RecordDay, key, None)
-    return [DueItem(int.from_bytes(key[1:9], "big"), DueKind.RECORD_DATE, key[9:41]) for key in keys]
+    dates = (key for key in keys if not is_bond_timer(key[9:41]))
+    return [DueItem(int.from_bytes(key[1:9], "big"), DueKind.RECORD_DATE, key[9:41]) for key in dates]
 
 
 def end_record_date(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends one detached record date. The holders at this moment are the holders of record."""
     row = require_action(books, reference, or_for_vote=True)
-    if row.status is ActionStatus.ANNOUNCED:
-        books.put(RecordDay, RecordDay.key(row.record_ms.to_bytes(8, "big"), reference), RecordDay())
+    if row.status is not ActionStatus.ANNOUNCED:
+        return 1
+    asset = row.terms.asset
+    if not place.has(Gate.EVENTS_IN_DATE_ORDER):
+        books.put(RecordDay, timer_key(row.record_ms, reference), RecordDay())
         end_record_dates(books, place)
         schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, reference)
+        return 1
+    # The fault may lie in the pay-out of other securities.
+    if not (is_in_cycle(books, asset) or is_being_seized(books, [asset])) or _finish_movements(books, place):
+        _end(books, place, reference, row)
+    for each in securities_in(books, reference, row):
+        release(books, place, each)
     return 1
+
+
+def hold_parked(books: Books, place: BlockContext, reference: bytes) -> None:
+    """Close the register of a record date that has been parked, so that a retry finds the holders of record."""
+    row = require_action(books, reference, or_for_vote=True)
+    books.put(RecordDay, timer_key(row.record_ms, reference), None)
+    update_closure(books, place, row.terms.asset)

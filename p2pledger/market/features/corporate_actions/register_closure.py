@@ -9,6 +9,8 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.certificates import GrantOfClass
 from p2pledger.market.conditions.corporate_actions import (
     ActionStatus,
     RecordDay,
@@ -18,15 +20,21 @@ from p2pledger.market.conditions.corporate_actions import (
     vote_records_of,
 )
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.omnibus import Seizing, is_being_seized
 from p2pledger.market.conditions.reorganisations import (
     Change,
     Closure,
-    Converting,
-    Followed,
+    Conversion,
     Involved,
+    conversion_of,
+    conversions,
+    followed_kind,
     note_reorganised,
+    put_conversion,
 )
 from p2pledger.market.feature import Busy, Catalogue
+from p2pledger.market.features.corporate_actions.bonds import set_timer
+from p2pledger.market.features.corporate_actions.event_order import is_being_paid, put_closure, release, timer_key
 from p2pledger.market.features.corporate_actions.record_dates import end_record_dates
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -44,61 +52,119 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
 )
 from p2pledger.market.holdings.backlog import start_backlog
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
-from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
+from p2pledger.market.holdings.due import DueItem, DueKind, Parked, resume_postponed, schedule, schedule_resumption
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
-from p2pledger.market.holdings.stop import is_hit
+from p2pledger.market.holdings.stop import CURE_MS, is_hit
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
 
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 _MAX_WAITS: Final = 1_500
-"""It lapses after so many attempts on a busy asset, which take about a day."""
+"""In rules version 5 it lapses after so many attempts on a busy asset, which take about a day."""
+_MAX_PARKED: Final = 1_024
+"""So many parked tasks are searched for those of running reorganisations."""
+_RESUME_PAGE: Final = 1_024
 
 
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
-    identifier, asset = row.terms.id, row.terms.asset
-    if books.row(Converting, Converting.key()) is not None:
+    identifier, asset, is_ordered = row.terms.id, row.terms.asset, place.has(Gate.EVENTS_IN_DATE_ORDER)
+    if is_ordered and (grace_end_ms := _decide_grace(books, place, row)) > place.time_ms:
+        schedule(books, grace_end_ms, DueKind.REORGANISE, identifier)
+        return 1
+    if _is_another_running(books, place):
         schedule(books, place.time_ms + _RETRY_MS, DueKind.REORGANISE, identifier)
         return 1
-    is_busy = _is_busy(catalogue, books, row)
-    if is_busy and row.waits < _MAX_WAITS:
+    is_busy = _is_busy(catalogue, books, place, row)
+    if is_busy and (is_ordered or row.waits < _MAX_WAITS):
         put_reorganisation(books, replace(row, waits=row.waits + 1))
         schedule(books, place.time_ms + min(1 << min(row.waits, 16), _MAX_RETRY_MS), DueKind.REORGANISE, identifier)
         return 1
     books.is_reorganising = True
-    books.put(Converting, Converting.key(), Converting(identifier, asset))
-    put_action(books, identifier, replace(require_action(books, identifier), status=ActionStatus.PAYING))
+    put_conversion(books, place, identifier, Conversion(identifier, asset, scope=asset))
+    action = require_action(books, identifier)
+    put_action(books, identifier, replace(action, status=ActionStatus.PAYING))
     row = next_step(replace(row, circulating=circulating(books, asset)))
     if is_busy:
         row = lapse(row, "earlier work on the asset did not end")
     elif require_asset(books, asset).flags & AssetFlag.MATURED:
         row = lapse(row, "the asset has matured")
-    elif row.terms.price and row.terms.is_mandatory and is_hit(books, require_action(books, identifier).record_ms):
+    elif row.terms.is_mandatory and len(involved_in(books, asset)) > 1:
+        row = lapse(row, "a distribution of the asset as rights has not been paid")
+    elif row.terms.price and row.terms.is_mandatory and not is_ordered and is_hit(books, action.record_ms):
         row = lapse(row, "holders could not pay in a market-wide stop")  # The date could not move. The rights stay.
     put_reorganisation(books, row)
     schedule(books, place.time_ms, DueKind.REORGANISE, identifier)
     return 1
 
 
-def _is_busy(catalogue: Catalogue, books: Books, row: Reorganisation) -> bool:
-    asset = row.terms.asset
+def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int:
+    """Return until when a reorganisation waits for parties that a stop, an outage or a closure has kept from acting.
+
+    Its record date stays, and so does its place among the other events.
+    """
+    terms = row.terms
+    closure = books.row(Closure, Closure.key(terms.asset))
+    assert closure is not None, "the state is broken: a reorganisation has not closed its register"
+    end_ms = closure.grace_end_ms or closure.record_ms
+    is_late = not closure.grace_end_ms and place.time_ms > end_ms + CURE_MS
+    if is_late or is_hit(books, end_ms):
+        change = Change(books, terms, circulating(books, terms.asset))
+        has_options = any(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)))
+        if terms.is_mandatory and (terms.price or (has_options and change.endangers_options)):
+            calendar = require_calendar(books, terms.calendar)
+            end_ms = calendar.time_ms(calendar.day_of(place.time_ms + CURE_MS) + 1, 0)
+        elif terms.is_elective or _lacks_funding(books, row, change):
+            end_ms = place.time_ms + CURE_MS
+    books.put(Closure, Closure.key(terms.asset), replace(closure, grace_end_ms=end_ms))
+    return end_ms
+
+
+def _lacks_funding(books: Books, row: Reorganisation, change: Change) -> bool:
+    """Estimate it as if all units were one position."""
+    needs = change.outturn(change.circulating)
+    return any(
+        funding_in(books, row, asset) + books.holding(asset, row.terms.by).free < needs.get(asset, 1)
+        for asset in change.others
+    )
+
+
+def _is_another_running(books: Books, place: BlockContext) -> bool:
+    """Conversions take turns, because they may share open business. One that is parked or postponed loses its turn."""
+    running = conversions(books)
+    if not running or not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        return bool(running)
+    tasks = (DueItem.of(key[1:42]) for key, _ in islice(books.rows(Parked), _MAX_PARKED))
+    parked = {each.reference for each in tasks if each.kind is DueKind.REORGANISE}
+    return any(not each.waits_for and each.action not in parked for each in running)
+
+
+def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> bool:
+    terms, asset = row.terms, row.terms.asset
     if require_asset(books, asset).flags & (AssetFlag.RECORDED | AssetFlag.COUNTING):
         return True
-    if not row.terms.is_mandatory:
+    if not terms.is_mandatory:
         return False
-    hooks = (each for each in catalogue.reorganisation if isinstance(each, Busy))
-    return len(involved_in(books, asset)) > 1 or any(each.is_busy(books, asset) for each in hooks)
+    if any(each.is_busy(books, asset) for each in catalogue.reorganisation if isinstance(each, Busy)):
+        return True
+    others = {each: require_action(books, each) for each in involved_in(books, asset) if each != terms.id}
+    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        return bool(others) or any(books.rows(Seizing))
+    record_ms = require_action(books, terms.id).record_ms
+    return is_being_seized(books, [asset, *paid_assets(terms)]) or any(
+        other.terms.kind is ActionKind.REORGANISATION or (other.pay_ms < record_ms and is_being_paid(books, at, other))
+        for at, other in others.items()
+    )
 
 
 def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    notes = [key for key, _ in islice(books.rows(Followed), page_size(place))] if books.is_reorganising else []
-    for key in notes:
-        books.put(Followed, key, None)
-    if notes:
-        return row, len(notes)
-    terms, action = row.terms, require_action(books, row.terms.id)
+    terms, conversion = row.terms, conversion_of(books, row.terms.id)
+    if conversion is not None and (count := _forget_followed(books, place, conversion.scope)):
+        return row, count
+    action = require_action(books, terms.id)
     has_effect = action.status is not ActionStatus.WITHDRAWN and not row.lapsed
     status = ActionStatus.PAID if has_effect else ActionStatus.WITHDRAWN
     put_action(books, terms.id, replace(action, status=status, ended_ms=place.time_ms))
@@ -108,7 +174,7 @@ def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> P
         if left := funding_in(books, row, asset):
             route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
             move(books, place, Movement(asset, *route, left, Cause.RETURN, 0))
-    if not books.is_reorganising:  # It was withdrawn, and never closed the register.
+    if conversion is None:  # It was withdrawn, and never closed the register.
         return replace(row, step=Step.ENDED), 1
     if has_effect and terms.is_mandatory:
         note_reorganised(books, terms, row.circulating, action.record_ms)
@@ -116,26 +182,52 @@ def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> P
         if not Change(books, terms, row.circulating).kept and not circulating(books, terms.asset):
             set_asset_flag(books, terms.asset, AssetFlag.MATURED, True)
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, terms.asset.ljust(32, b"\0"))
-    set_asset_flag(books, terms.asset, AssetFlag.CLOSED, False)
-    books.put(Closure, Closure.key(terms.asset), None)
-    books.put(Converting, Converting.key(), Converting(terms.id, b""))
-    for key in _held_record_dates(books, place, terms.asset):
-        books.put(RecordDay, key, RecordDay())
-    end_record_dates(books, place)
+    put_conversion(books, place, terms.id, replace(conversion, asset=b""))
+    if place.has(Gate.EVENTS_IN_DATE_ORDER):
+        put_closure(books, terms.asset, None)
+        set_timer(books, terms.asset)
+        for asset in securities_of(books, terms):
+            release(books, place, asset)
+    else:
+        set_asset_flag(books, terms.asset, AssetFlag.CLOSED, False)
+        books.put(Closure, Closure.key(terms.asset), None)
+        for key in _held_record_dates(books, place, terms.asset):
+            books.put(RecordDay, key, RecordDay())
+        end_record_dates(books, place)
     return next_step(row), 1
+
+
+def _forget_followed(books: Books, place: BlockContext, scope: bytes) -> int:
+    kind = followed_kind(scope)
+    keys = [key for key, _ in islice(books.rows(kind, kind.prefix(scope)), page_size(place))]
+    for key in keys:
+        books.put(kind, key, None)
+    return len(keys)
 
 
 def _held_record_dates(books: Books, place: BlockContext, asset: bytes) -> Iterator[bytes]:
-    """Yield the timers of the record dates that ended while the register was closed."""
+    """In rules version 5: yield the timers of the record dates that ended while the register was closed."""
     for identifier in {*open_actions_of(books, asset), *involved_in(books, asset), *vote_records_of(books, asset)}:
         action = require_action(books, identifier, or_for_vote=True)
         if action.status is ActionStatus.ANNOUNCED and action.record_ms <= place.time_ms:
-            yield RecordDay.key(action.record_ms.to_bytes(8, "big"), identifier)
+            yield timer_key(action.record_ms, identifier)
 
 
 def resume_tasks(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    if count := resume_postponed(books, page_size(place)):
-        start_backlog(books, place)  # Their delay is no outage.
-        return row, count
-    books.put(Converting, Converting.key(), None)
+    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        if count := resume_postponed(books, page_size(place)):
+            start_backlog(books, place)  # Their delay is no outage.
+            return row, count
+    elif (conversion := conversion_of(books, row.terms.id)) is not None and not conversion.scope:
+        schedule_resumption(books)  # Rules version 5 did not note for which asset a task waits.
+    put_conversion(books, place, row.terms.id, None)
     return next_step(row), 1
+
+
+def resume_after_closure(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: queues the next tasks that have waited for an asset's register, or all if it names no asset."""
+    asset = reference[:16] if any(reference) else b""
+    count = resume_postponed(books, _RESUME_PAGE, asset)
+    if count == _RESUME_PAGE:
+        schedule_resumption(books, asset)
+    return 1 + count // 4

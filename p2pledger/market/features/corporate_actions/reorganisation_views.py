@@ -11,6 +11,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change, Involved
 from p2pledger.market.feature import CashFlow
+from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
@@ -101,10 +102,11 @@ def _default_text(terms: AnnounceReorganisation) -> str:
 
 def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
     """Return the terms, and what happens next or has happened."""
-    terms, when = row.terms, time_text(action.record_ms)
+    terms, when = row.terms, time_text(end_ms := elections_end_ms(read.books, action))
     announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
     states = {"announced": announced, "converting": "the register is closed", "lapsed": f"lapsed: {row.lapsed}"}
-    state = states.get(_status(action, row))
+    is_in_grace = action.status is ActionStatus.RECORDED and read.place.time_ms < end_ms
+    state = f"the register is closed; {announced}" if is_in_grace else states.get(_status(action, row))
     return terms_text(read, terms) + (f"; {state}" if state else "")
 
 
@@ -200,12 +202,12 @@ def _position(line: OutturnLine) -> bytes:
 def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
     """Yield the elections that holders may make, and the outturns that an announcing account lacks."""
     for action, row in _announced(read):
-        terms = row.terms
+        terms, end_ms = row.terms, elections_end_ms(read.books, action)
         title = f"{kind_of(terms).replace('_', ' ')} of {asset_text(terms.asset)}"
-        for account in sorted(accounts) if terms.is_elective and read.place.time_ms < action.record_ms else ():
+        for account in sorted(accounts) if terms.is_elective and read.place.time_ms < end_ms else ():
             if [option for option, _, _ in _expected(read, terms, account)] == [0] and account != terms.by:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
-                yield TaskLine("elect", terms.id, account, action.record_ms, what)
+                yield TaskLine("elect", terms.id, account, end_ms, what)
         if terms.by in accounts:
             needs = {**dict.fromkeys(_change(read, terms).others, 0), **_needs(read, row)}
             for asset, need in needs.items():
@@ -213,7 +215,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
                 if has < max(need, 1):
                     lacks = _units(read, asset, need - has) if need else "cash for fractions in"
                     what = f"{title} lapses unless {read.called(terms.by)} provides {lacks} {asset_text(asset)}"
-                    yield TaskLine("fund_action", terms.id, terms.by, action.record_ms, what)
+                    yield TaskLine("fund_action", terms.id, terms.by, end_ms, what)
 
 
 def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:

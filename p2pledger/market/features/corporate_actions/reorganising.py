@@ -39,8 +39,8 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import (
     Change,
-    Converting,
     Credit,
+    conversion_of,
 )
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
@@ -82,8 +82,7 @@ def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, referenc
         return 1
     if row.step is Step.WAIT:
         return begin_conversion(catalogue, books, place, row)
-    running = books.row(Converting, Converting.key())
-    books.is_reorganising = running is not None and running.action == reference
+    books.is_reorganising = conversion_of(books, reference) is not None
     mark = books.mark()
     try:
         run = _STEPS.get(row.step) or partial(run_followers, catalogue)

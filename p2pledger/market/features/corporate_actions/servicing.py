@@ -66,6 +66,13 @@ from p2pledger.market.features.corporate_actions.entitlements import (
     pay_next,
     record_next,
 )
+from p2pledger.market.features.corporate_actions.event_order import (
+    is_being_paid,
+    is_parked,
+    paid_security,
+    release,
+    securities_in,
+)
 from p2pledger.market.features.corporate_actions.redemption import next_round_ms, redeem_next
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import (
@@ -180,6 +187,9 @@ def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionR
         withdraw_reorganisation(books, place, identifier, row)
     else:
         _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
+    if row.record_ms <= place.time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+        for asset in securities_in(books, identifier, row):
+            release(books, place, asset)
 
 
 def withdraw_involved(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
@@ -333,6 +343,9 @@ class WithdrawActionRule:
         permissions.require(books, place, row.terms.by, operation.code, asset=row.terms.asset)
         _require_announced(row)
         require_asset(books, row.terms.asset)  # A closed register holds record dates back.
+        if row.record_ms <= place.time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
+            if not is_parked(books, identifier, row):
+                raise Refused(Reason.ACTION_CLOSED, rule="its record date has ended")
         _withdraw(books, place, identifier, row, operation.code)
 
 
@@ -409,6 +422,13 @@ def record_holders(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: pays the next holders; deletes their rows once no claim can arise."""
+    cost, row = _pay_holders(books, place, reference), require_action(books, reference)
+    if (asset := paid_security(row)) and (row.pay_ms > place.time_ms or not is_being_paid(books, reference, row)):
+        release(books, place, asset)
+    return cost
+
+
+def _pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
     row = require_action(books, reference)
     if row.status is ActionStatus.PAID:
         return _forget_holders(books, place, reference, row)

@@ -24,7 +24,7 @@ from p2pledger.market.conditions.cross_ledger import (
     trade_key,
     usage_key,
 )
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.features.cross_ledger.voting import forgetting_ms
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.due import DueKind, is_scheduled
@@ -63,7 +63,7 @@ def check_cross_ledger(state: Readable) -> Iterator[str]:
     for trade, refusal in refusals.items():
         if not is_scheduled(books, forgetting_ms(refusal), DueKind.FORGET_REFUSAL, trade):
             yield f"the refusal of {trade.hex()} lacks its scheduled task"
-    if trades and not converting_asset(books):
+    if trades and not converting_assets(books):
         expected = {
             units.asset + row.legs[units.leg].deliverer + leg_reference(row.id, units.leg): units.amount
             for row in opened

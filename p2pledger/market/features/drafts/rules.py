@@ -20,7 +20,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_ac
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.parties import holder_of, require_party
-from p2pledger.market.conditions.reorganisations import converting_asset, register_closed
+from p2pledger.market.conditions.reorganisations import converting_assets, register_closed
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.chain.transactions import decode_operation
 from p2pledger.primitives.deferred import dataclass
@@ -173,8 +173,9 @@ class PostDraftRule:
             raise Refused(Reason.BAD_DRAFT, f"a draft asks 1 to {_MOST_ASKED} accounts")
         party, codes = holder_of(books, by), tuple([each.code for each in operations])
         row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
-        if (converting := converting_asset(books)) and names_asset(row, converting):
-            raise register_closed(converting)
+        for converting in converting_assets(books):
+            if names_asset(row, converting):
+                raise register_closed(converting)
         _count(books, party, 1)
         for account in row.concerned:
             require_account(books, account)

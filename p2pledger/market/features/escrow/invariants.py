@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.holdings.buckets import Encumbrance, Spot
@@ -23,7 +23,7 @@ def check_encumbrances(catalogue: Catalogue, version: Readable) -> list[str]:
     account.
     """
     books = Books(version)
-    converting = converting_asset(books)
+    converting = converting_assets(books)
     findings: list[str] = []
     escrowed: dict[bytes, dict[tuple[bytes, bytes], int]] = {}
     for key, row in books.rows(Encumbrance):
@@ -34,7 +34,7 @@ def check_encumbrances(catalogue: Catalogue, version: Readable) -> list[str]:
             escrowed.setdefault(key[48:], {})[key[:16], key[16:48]] = row.amount
     for identifier, escrow in books.rows(EscrowRow):
         parts = escrow.contents
-        if any(asset == converting for asset, _ in parts):
+        if any(asset in converting for asset, _ in parts):
             continue
         if escrowed.get(identifier, {}) != parts or bool(parts) != (escrow.status is EscrowStatus.OPEN):
             findings.append(f"escrow {identifier.hex()} is not what is set aside for it")

@@ -20,6 +20,7 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.markets import member_of, next_cycle_ms
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import closed_before, converting_among
 from p2pledger.market.features.netting.cover import Prices, order_on_cover
 from p2pledger.market.features.netting.cycles import (
     GATHERING_PIECE,
@@ -52,7 +53,7 @@ from p2pledger.market.features.settlement.settling import (
     settle_instruction,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
-from p2pledger.market.holdings.due import Due, DueKind, due_key
+from p2pledger.market.holdings.due import Due, DueItem, DueKind, due_key, postpone
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
@@ -116,13 +117,24 @@ def gather(cycle: Cycle) -> None:
         if key[:8] > until:
             break
         trade = waiting_trade(books, cycle.market, key)
-        if trade is not None and not close_out(books, cycle.place, cycle.market, trade):
+        if trade is not None and (closed := _closed_register(cycle, trade)):
+            books.put(Due, key, None)
+            postpone(books, DueItem.of(key), closed)
+        elif trade is not None and not close_out(books, cycle.place, cycle.market, trade):
             _admit(cycle, judged, trade)
         cycle.cost += 1 if trade is None else len(trade.legs)
         if cycle.is_spent:
             cycle.row = replace(cycle.row, cursor=key)
             return
     cycle.begin(Phase.PAYING_IN)
+
+
+def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
+    """Return the asset for whose register a trade has to wait, without the cycle; empty if there is none."""
+    if not cycle.place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        return b""
+    assets = [leg.asset for leg in trade.legs]
+    return converting_among(cycle.books, assets) or closed_before(cycle.books, assets, trade.row.due_ms)
 
 
 def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:

@@ -29,12 +29,12 @@ from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import RecordDay, require_action
 from p2pledger.market.conditions.markets import MarketRow, market_key_of, market_of, next_cycle_ms
 from p2pledger.market.conditions.omnibus import in_proportion
-from p2pledger.market.conditions.reorganisations import Converting
+from p2pledger.market.conditions.reorganisations import conversions
 from p2pledger.market.features.netting.admission import as_locked, gather, settle_against_cap, withdraw_promises
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, share_cover
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import carry
-from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default
+from p2pledger.market.features.netting.defaults import advance_default, close_out, require_default, waiting_trade
 from p2pledger.market.features.netting.guarantees import renewed
 from p2pledger.market.features.netting.novation import Trade
 from p2pledger.market.features.netting.removal import remove, restore
@@ -44,7 +44,7 @@ from p2pledger.market.features.settlement.rows import NEVER, InstructionRow, Mom
 from p2pledger.market.features.settlement.settling import LegRefused, fail_after_part, mark_settled, settle_due
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.buckets import FREE_SPOT
-from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.due import DueKind, Postponed, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import CURE_MS, STOP_KEY, MarketStop, stopped_ms
 from p2pledger.market.move import move
@@ -55,6 +55,11 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["begin_closing", "close_cycle", "close_out_member", "pay_out_before_record_days", "settle_or_net"]
+
+
+_RETRY_MS: Final = 60_000
+_MAX_POSTPONED: Final = 128
+"""A close-out looks for its member's trades among so many postponed tasks. If there are more, it waits."""
 
 
 def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -116,8 +121,13 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
     default = require_default(books, reference)
     market = market_of(books, default.market)
     assert market is not None, "the state is broken: a default has no market"
-    if books.row(Converting, Converting.key()) is not None:  # The queue lacks the trades that are postponed.
-        schedule(books, place.time_ms + 1_000, DueKind.DEFAULT, reference)
+    # The queue lacks the trades that are postponed.
+    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        if conversions(books):
+            schedule(books, place.time_ms + 1_000, DueKind.DEFAULT, reference)
+            return 1
+    elif _may_have_postponed_trades(books, market, default.account):
+        schedule(books, place.time_ms + _RETRY_MS, DueKind.DEFAULT, reference)
         return 1
     cycle = Cycle(books, place, market)
     if not cycle.is_closing and cycle.net(market.money + default.account).net:
@@ -129,6 +139,12 @@ def close_out_member(books: Books, place: BlockContext, reference: bytes) -> int
     if require_default(books, reference).ended == NEVER:
         schedule(books, default.declared.time_ms, DueKind.DEFAULT, reference)
     return cost
+
+
+def _may_have_postponed_trades(books: Books, market: MarketRow, account: bytes) -> bool:
+    tasks = [key[1:42] for key, _ in islice(books.rows(Postponed), _MAX_POSTPONED)]
+    legs = (leg for task in tasks if (trade := waiting_trade(books, market, task)) for leg in trade.legs)
+    return len(tasks) == _MAX_POSTPONED or any(account in (leg.giver, leg.taker) for leg in legs)
 
 
 def begin_closing(cycle: Cycle, due_ms: int) -> None:
@@ -147,6 +163,7 @@ def begin_closing(cycle: Cycle, due_ms: int) -> None:
 def _advance(cycle: Cycle) -> int:
     # Its item is back in the queue before gathering reads that, as in the core, which never takes it out.
     cycle.set_due(cycle.row.due_ms)
+    cycle.books.is_closing_cycle = True
     _PHASES[cycle.row.phase](cycle)
     cycle.save()
     return cycle.cost

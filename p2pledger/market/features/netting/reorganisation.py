@@ -23,7 +23,7 @@ from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.market.contracts import Eligible
 
 
-def _is_in_cycle(books: Books, asset: bytes) -> bool:
+def is_in_cycle(books: Books, asset: bytes) -> bool:
     """Only a closing cycle has nets in a security."""
     return any(any(books.rows(Net, Net.prefix(cycle_id(row, row.cycle), asset))) for _, row in books.rows(MarketRow))
 
@@ -59,7 +59,7 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
 
 
 FOLLOWERS: Final = (
-    Busy(_is_in_cycle),
+    Busy(is_in_cycle),
     Follower(Guarantee, Stage.CANCEL, _review_cancelled, lambda _: Guarantee.prefix()),
     Follower(Encumbrance, Stage.PREPARE, _keep_as_cover, bytes),
     Follower(Guarantee, Stage.FOLLOW, _release_cancelled, lambda _: Guarantee.prefix()),

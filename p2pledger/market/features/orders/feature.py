@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from p2pledger.market.conditions.omnibus import Seizing
@@ -16,10 +17,11 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.orders import indexes, reports, views
 from p2pledger.market.features.orders.causes import CAUSES
+from p2pledger.market.features.orders.deferral import DeferredOrder
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.features.orders.reorganisation import FOLLOWERS, Restated
 from p2pledger.market.features.orders.retention import RETENTIONS
-from p2pledger.market.features.orders.rules import AppealRule, OrderRule, expire_order, spread_freeze
+from p2pledger.market.features.orders.rules import AppealRule, OrderRule, execute_deferred, expire_order
 from p2pledger.market.features.orders.shares import seize_shares
 from p2pledger.market.features.orders.stop import StopMarketRule
 from p2pledger.market.features.orders.sums import check_bucket_sums, sum_buckets
@@ -49,12 +51,12 @@ def declare_orders(catalogue: Catalogue) -> Feature:
     """A regulatory order reaches the encumbrances of every feature in the catalogue."""
     return Feature(
         name="orders",
-        rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, MarketStop, NativeFreeze),
+        rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, DeferredOrder, MarketStop, NativeFreeze),
         rules={Order: OrderRule(catalogue), Appeal: AppealRule(), StopMarket: StopMarketRule()},
         scheduled_tasks={
             DueKind.ORDER_EXPIRY: expire_order,
             DueKind.SEIZE_SHARES: seize_shares,
-            DueKind.SPREAD_FREEZE: spread_freeze,
+            DueKind.SPREAD_FREEZE: partial(execute_deferred, catalogue),
             DueKind.SUM_BUCKETS: sum_buckets,
         },
         views=(

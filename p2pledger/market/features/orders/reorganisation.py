@@ -26,7 +26,6 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table
-from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
     Attachment,
@@ -38,8 +37,9 @@ from p2pledger.market.conditions.orders import (
     rows_over,
 )
 from p2pledger.market.conditions.parties import accounts_of
-from p2pledger.market.conditions.reorganisations import Change, Credit
-from p2pledger.market.feature import Busy, Follower, Stage
+from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
+from p2pledger.market.feature import Follower, Stage
+from p2pledger.market.features.orders.deferral import DeferredOrder
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -52,8 +52,8 @@ _MAX_ROWS: Final = 512
 
 @dataclass(frozen=True, slots=True)
 class Restated(PartRow):
-    """Under a subject and an order, during a conversion: how many old units of the order's quantity and of its base
-    have been converted, and how many new units they have become."""
+    """Under a subject, an order and the scope of a conversion: how many old units of the order's quantity and of its
+    base have been converted, and how many new units they have become."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 207
@@ -144,9 +144,10 @@ def _follow_hold(
     holds = min(over.holds, over.base) if subject == account else 0
     if not (quantity := over.all_hold or holds):
         return
-    key, new = Restated.key(subject, identifier), credits[0].amount
+    key, new = Restated.key(subject, identifier, scope_of(books, credits[0].asset)), credits[0].amount
     done = books.row(Restated, key) or Restated()
-    is_reached = spot.bucket in ((Bucket.FREE,) if order.takes else order.buckets)
+    holds_proceeds = order.takes and books.row(DeferredOrder, DeferredOrder.key(identifier)) is None
+    is_reached = spot.bucket in ((Bucket.FREE,) if holds_proceeds else order.buckets)
     held = min(units, quantity - done.old_held) if is_reached else 0
     based = min(units, over.base - done.old_base)
     sums = done.old_held + held, done.new_held + _share(new, held, units)
@@ -233,7 +234,7 @@ def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset:
         return
-    done = books.row(Restated, Restated.key(subject, identifier)) or Restated()
+    done = books.row(Restated, Restated.key(subject, identifier, scope_of(books, change.asset))) or Restated()
 
     def restated(quantity: int, old: int = 0, new: int = 0) -> int:
         if quantity == EVERYTHING:
@@ -265,11 +266,11 @@ def _taking(row: OrderOver, like: OrderOver, amount: int) -> OrderOver:
 
 
 def _forget(books: Books, place: BlockContext, change: Change, key: bytes, row: Restated) -> None:
-    books.put(Restated, key, None)
+    if key == Restated.key(key[1:65], scope_of(books, change.asset)):
+        books.put(Restated, key, None)
 
 
 FOLLOWERS: Final = (
-    Busy(lambda books, asset: any(books.rows(Seizing))),
     Follower(OrderOver, Stage.CHECK, _check, lambda asset: NOBODY + asset),
     Follower(OrderOver, Stage.PREPARE, _extend_claim),
     Follower(OrderOver, Stage.PREPARE, _extend_freeze),

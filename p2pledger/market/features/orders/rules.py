@@ -32,9 +32,16 @@ from p2pledger.market.conditions.orders import (
 from p2pledger.market.conditions.parties import accounts_of, has_role, party_of
 from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
 from p2pledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import (
+    converting_among,
+    converting_assets,
+    must_wait,
+    old_units_until_ms,
+)
 from p2pledger.market.conditions.retired import missing, require_not_retired
+from p2pledger.market.containment import is_rule_fault
 from p2pledger.market.feature import Catalogue
+from p2pledger.market.features.orders.deferral import DeferredOrder, parts_of
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
@@ -120,21 +127,93 @@ class OrderRule:
         if order.power is Power.RELEASE:
             _lift(books, place, identifier, order)
             return
-        books.put(OrderRow, identifier, order)
-        if order.expires_ms:
-            schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
-        limits = OrderLimits(books, place)
-        if not order.takes:
-            begin_summing(books, place)
-            _freeze(books, place, identifier, order)
-            limits.require_room(_require_order(books, identifier))
-            return
-        effects = seize(self._catalogue, books, place, identifier, order, limits)
-        order = replace(_require_order(books, identifier), effects=effects)
-        limits.require_room(order)
-        books.put(OrderRow, identifier, order)
-        if not order.over and order.status is OrderStatus.STANDING:
-            end_order(books, place, identifier, order, OrderStatus.EXECUTED)
+        _enter(books, identifier, order)
+        may_wait = (order.party or order.account) and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
+        if not may_wait or not converting_assets(books):
+            _apply(self._catalogue, books, place, identifier, order)
+        elif not _applies_at_once(self._catalogue, books, place, identifier, order):
+            _defer(books, place, identifier, order)
+        _end_if_executed(books, place, identifier)
+
+
+def _enter(books: Books, identifier: bytes, order: OrderRow) -> None:
+    books.put(OrderRow, identifier, order)
+    if order.expires_ms:
+        schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
+
+
+def _apply(catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+    limits = OrderLimits(books, place)
+    if order.takes:
+        effects = seize(catalogue, books, place, identifier, order, limits)
+        stored = _require_order(books, identifier)
+        books.put(OrderRow, identifier, replace(stored, effects=(*stored.effects, *effects)))
+    else:
+        begin_summing(books, place)
+        _freeze(books, place, identifier, order)
+    limits.require_room(_require_order(books, identifier))
+
+
+def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> None:
+    order = _require_order(books, identifier)
+    if order.takes and not order.over and order.status is OrderStatus.STANDING:
+        end_order(books, place, identifier, order, OrderStatus.EXECUTED)
+
+
+def _applies_at_once(
+    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow
+) -> bool:
+    """Apply an order. If it has read a converting asset, undo that and return False."""
+    mark = books.mark()
+    try:
+        _apply(catalogue, books, place, identifier, order)
+    except Exception as error:
+        if not (isinstance(error, Refused) or is_rule_fault(error)) or not must_wait(books):
+            raise
+    if must_wait(books):
+        books.back_to(mark)
+        return False
+    return True
+
+
+def _defer(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+    """Hold all of an order's scope until the conversion has ended (``deferral.py``)."""
+    if not order.catches_later and not any(holdings_in(books, order)):
+        raise Refused(Reason.ORDER_SHORT)
+    _hold(books, place, identifier, order)
+    OrderLimits(books, place).require_room(_require_order(books, identifier))
+    is_converting = order.asset in converting_assets(books)
+    units_ms = old_units_until_ms(books, order.asset, place.time_ms) - 1 if is_converting else place.time_ms
+    books.put(DeferredOrder, DeferredOrder.key(identifier), DeferredOrder(units_ms))
+    schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
+
+
+def _hold(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+    begin_summing(books, place)
+    _freeze(books, place, identifier, replace(order, quantity=0, catches_later=True))
+
+
+def _execute_deferred(
+    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, units_ms: int
+) -> None:
+    """It can no longer be refused. So it reaches all there is if that is less, and holds what it cannot execute."""
+    if order.asset:
+        require_asset(books, order.asset)  # This postpones the task.
+    parts = list(parts_of(books, identifier, order, units_ms))
+    end_order(books, place, identifier, order, OrderStatus.LIFTED)
+    _enter(books, identifier, replace(order, over=()))
+    for part in parts:
+        for attempt in (part, replace(part, quantity=0)):
+            mark = books.mark()
+            try:
+                _apply(catalogue, books, place, identifier, attempt)
+            except Refused as refusal:
+                books.back_to(mark)
+                if refusal.reason is Reason.ORDER_SHORT:
+                    continue
+                _hold(books, place, identifier, part)
+            break
+    _end_if_executed(books, place, identifier)
 
 
 def _require_order(books: Books, identifier: bytes) -> OrderRow:
@@ -234,7 +313,7 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
             if quantity < EVERYTHING and len(under) > MAX_ACCOUNTS_TOGETHER:
                 raise Refused(Reason.ORDER_TOO_WIDE)
         is_staked = place.spec.engine in ("pos", "dpos") and place.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
-        if is_staked and not order.asset and Bucket.FREE in order.buckets:
+        if is_staked and not order.asset and not order.takes and Bucket.FREE in order.buckets:
             books.put(NativeFreeze, NativeFreeze.key(subject, identifier), NativeFreeze(all_accounts, order.expires_ms))
     else:
         subject, all_accounts = NOBODY, True
@@ -243,7 +322,10 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         change_over(books, place, identifier, subject, order.asset or EVERY_ASSET, row)
         return
     holdings = dict(holdings_in(books, order))
-    if order.asset or converting_asset(books) not in holdings:
+    converting = converting_among(books, holdings)
+    if converting and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        require_asset(books, converting)  # This defers the order.
+    elif order.asset or not converting:
         _spread(books, place, identifier, order, holdings)
     elif sum(map(len, holdings.values())) > _MOST_SPREAD:
         raise Refused(Reason.ORDER_TOO_WIDE)
@@ -253,13 +335,19 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         schedule(books, place.time_ms, DueKind.SPREAD_FREEZE, identifier)
 
 
-def spread_freeze(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: limits a freeze that was made during a conversion to the holdings that exist after it."""
-    order = books.row(OrderRow, reference)
+def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: applies an order that was made during a conversion to the holdings that exist after it."""
+    order, deferred = books.row(OrderRow, reference), books.row(DeferredOrder, DeferredOrder.key(reference))
+    if deferred is not None:
+        books.put(DeferredOrder, DeferredOrder.key(reference), None)
     if order is None or not order.stands_at(place.time_ms):
         return 1
-    if converting := converting_asset(books):
-        require_asset(books, converting)  # This postpones the task.
+    if deferred is not None:
+        _execute_deferred(catalogue, books, place, reference, order, deferred.units_ms)
+        return _MOST_SPREAD
+    # Rules version 5 defers only a freeze of all assets.
+    if converting := converting_assets(books):
+        require_asset(books, converting[0])  # This postpones the task.
         return 1
     mark = books.mark()
     try:

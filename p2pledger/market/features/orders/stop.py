@@ -15,6 +15,8 @@ An operation may run only if no units change hands by it, except under a regulat
 * rights with a deadline, and notices whose day matters, such as the claim of a hash lock. Their payments wait;
 * relaying, since links would expire without headers. A decided trade waits for its scheduled task.
 
+From rules version 6 on, a reorganisation that has begun to convert its register completes.
+
 Afterwards the tasks return to the queue at their original times, before any transaction. The blocks of a stop are not
 recorded in ``holdings/backlog.py``, so the tasks see an outage, for which nobody is at fault.
 """

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.market.conditions.reorganisations import converting_asset
+from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow, RepoUnder
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, is_scheduled
@@ -27,7 +27,7 @@ def check_repos(state: Readable) -> Iterator[str]:
             yield f"repo {row.id.hex()} lacks its scheduled task"
     pledged = Counter[tuple[bytes, bytes, bytes]]()
     for row in repos:
-        if row.is_running and not row.passes_title and converting_asset(books) not in row.collateral:
+        if row.is_running and not row.passes_title and not converting_among(books, row.collateral):
             pledged.update({(asset, row.seller, row.pledged_under): units for asset, units in row.collateral.items()})
     for (asset, seller, reference), units in pledged.items():
         if amount_in(books, asset, seller, Spot(Bucket.PLEDGED, reference)) != units:

@@ -34,7 +34,7 @@ from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted,
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.programs import require_no_program
-from p2pledger.market.conditions.reorganisations import changes_since, converting_asset
+from p2pledger.market.conditions.reorganisations import changes_since, converting_assets
 from p2pledger.market.conditions.restrictions import require_deliverable
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement import match_index, matching
@@ -134,7 +134,7 @@ def _require_present_units(books: Books, asset: bytes, trade_day: int) -> None:
 
 def read_converting_assets(books: Books, identifier: bytes) -> None:
     """Read an instruction's assets during a conversion, so that no rule counts it half way through."""
-    if converting_asset(books):
+    if converting_assets(books):
         for leg in legs_of(books, identifier):
             require_asset(books, leg.asset)
 

@@ -21,7 +21,7 @@ from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.corporate_actions import require_action
 from p2pledger.market.conditions.limits import LimitRow, limit_prefix
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.conditions.reorganisations import Change, Followed, followed_key
+from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.agreement import close
@@ -61,7 +61,7 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     row = books.row(InstructionRow, identifier)
     if leg.asset != change.asset or row is None or not row.is_open or not row.is_principal:
         return
-    if books.row(Followed, followed_key(InstructionRow.table, identifier)) is not None:
+    if change.is_skipped(books, InstructionRow, identifier):
         return
     change.skip(books, InstructionRow, identifier)
     legs = legs_of(books, identifier)

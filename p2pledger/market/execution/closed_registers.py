@@ -1,0 +1,38 @@
+"""Which operations a closed register accepts. ``conditions/reorganisations.py`` has the table."""
+
+from __future__ import annotations
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.conditions.reorganisations import (
+    converting_assets,
+    grace_period_of,
+    register_closed,
+    require_none_closed,
+)
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.actions import FundAction
+from p2pledger.primitives.market.cap_table import ExerciseOptions
+from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes
+from p2pledger.primitives.market.orders import Appeal, Order
+from p2pledger.primitives.schema.forms import Operation
+
+
+def require_registers_open(books: Books, place: BlockContext, operation: Operation) -> None:
+    """Refuse an operation with ``register_closed``, if it has read an asset whose register is closed to it."""
+    if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        require_none_closed(books)
+    elif not isinstance(operation, Order | Appeal | FreezeNotes | ReleaseNotes):
+        for asset in books.assets_read(AssetFlag.CLOSED):
+            if asset in converting_assets(books) or not _is_open_while_waiting(books, place, operation, asset):
+                raise register_closed(asset)
+
+
+def _is_open_while_waiting(books: Books, place: BlockContext, operation: Operation, asset: bytes) -> bool:
+    if isinstance(operation, ExerciseOptions):
+        return grace_period_of(books, place, asset) is not None
+    movements = (each for each in books.told if isinstance(each, Movement) and each.asset == asset)
+    changes_hands = any(each.source != each.target and each.cause is not Cause.ORDER for each in movements)
+    return (operation.is_open_in_stop() or isinstance(operation, FundAction)) and not changes_hands
