@@ -257,8 +257,10 @@ class Stage(Enum):
 
     CHECK = auto()
     """first, also for a voluntary one: a refusal makes it lapse. Only for objects that no holder can create at will"""
+    FUND = auto()
+    """from rules version 6 on, and it may still lapse: counts the claims that are no positions (``add_needs``)"""
     CANCEL = auto()
-    """before the positions are counted: ends resting business. The reorganisation may still lapse"""
+    """ends resting business, whose units become free. Only under rules version 5 may the reorganisation still lapse"""
     PREPARE = auto()
     """it will take effect, and the positions are still old. They must stay as they are"""
     RESTATE = auto()

@@ -60,8 +60,8 @@ def test_certificates_follow_a_sale_and_vested_options_join_a_drag():
     assert require_sale(world.books, bid).action
     world.pass_days(9)
     world.do(ExerciseOptions(SHARE, "EC-1", 30), "bob")
-    world.pass_days(3)
+    world.pass_days(3)  # His last 10 options are paid out.
     assert (shares(world), check_invariants(world.version)) == ((0, 0, 0, 1_040, 0), [])
     assert (held(world, DAVE), held(world, BOB)) == ([1_040], [])
-    assert (gains(world), world.holding("dave", CASH).locked) == ((5_400, 3_390, 900, -9_700, 10), 0)
+    assert (gains(world), world.holding("dave", CASH).locked) == ((5_400, 3_487.5, 900, -9_797.5, 10), 0)
     assert world.holding("bob", SHARE) == Holding()

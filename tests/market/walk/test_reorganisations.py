@@ -59,6 +59,10 @@ def _first_come_first_served(_):
     return lambda seen, units, part, whole, start=0: max(0, min(units, part - seen))
 
 
+def _cancelling_first(_):
+    return {}
+
+
 def _giving(result):
     return lambda _: lambda *_: result
 
@@ -72,6 +76,13 @@ PLANTED = [
     ("features.corporate_actions.reorganising.is_frozen", _giving(True), custody, Kind.CONVERSION, "has vanished"),
     ("features.corporate_actions.positions.credit_customer", _giving(None), custody, Kind.MERGER, "share of .* lacks"),
     ("features.corporate_actions.positions.follow_position", _giving(None), custody, Kind.MERGER, "orders hold 0"),
+    (
+        "features.corporate_actions.reorganisation_steps._CANCELLING_LAST",
+        _cancelling_first,
+        custody,
+        Kind.SPLIT,
+        "sure",
+    ),
 ]
 """A function of the ledger, a fault that replaces it, an episode's business and reorganisation, and the finding."""
 

@@ -8,6 +8,9 @@ class whose issuer has signed it: they become options on that class, and cash th
 exercise price. Otherwise they are cancelled. Unless they are assumed at their full value, a merger needs ten days'
 notice, in which vested options can be exercised. So do spin-offs and reverse splits, whose outturns and money for
 fractions go to shares alone.
+
+From rules version 6 on, a merger also pays out vested options, as if they had been exercised on the record date. They
+get the outturns that are not assumed, less the exercise price, if the cash among these covers that price.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
 from p2pledger.market.conditions.certificates import (
     ClassRow,
     GrantOfClass,
@@ -33,15 +36,18 @@ from p2pledger.market.conditions.certificates import (
     require_class,
 )
 from p2pledger.market.conditions.corporate_actions import require_action
-from p2pledger.market.conditions.reorganisations import Change, Closure, Term
+from p2pledger.market.conditions.reorganisations import Change, Closure, Credit, Term
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.feature import Busy, Follower, Stage
 from p2pledger.market.features.cap_table import grants
 from p2pledger.market.features.cap_table.classes import pools_of
 from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.cap_table.history import apply_event
+from p2pledger.market.features.corporate_actions.positions import free_position, pay_credits
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
+from p2pledger.market.features.corporate_actions.reorganisation_steps import add_needs
 from p2pledger.market.holdings.stop import is_hit
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import (
     CancelOptions,
@@ -52,6 +58,7 @@ from p2pledger.primitives.market.cap_table import (
 from p2pledger.primitives.market.cap_table_events import Event, GrantSplit, NewCertificate, Occasion, Split
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.prices import PRICE_SCALE
 
 NOTICE_DAYS: Final = 10
 
@@ -120,6 +127,30 @@ def _per_share(part: Term) -> Fraction:
     return Fraction(part.outturn.new, 10**8 * part.outturn.old)
 
 
+def _vested(books: Books, change: Change, row: GrantRow) -> int:
+    """Return the options that can be exercised at the end of the record date, and have not expired with it."""
+    record_ms = require_action(books, change.id).record_ms
+    return 0 if 0 < row.expiry_ms <= record_ms else row.exercisable((record_ms - 1) // DAY_MS)
+
+
+def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
+    """Return what a merger pays for a grant's vested options. It is empty unless cash covers their exercise price."""
+    units, assumed = _vested(books, change, row), _assumed_in(books, change, row.company)
+    unpaid, credits = Fraction(units * row.price, row.share * PRICE_SCALE), []
+    for credit in change.credits(units)[1:]:
+        if assumed is None or (credit.fraction_of or credit).asset != assumed.asset:
+            scale = 10 ** require_asset(books, credit.asset).decimals
+            withheld = min(credit.amount, ceil(unpaid * scale)) if credit.asset[:12] == row.terms.money[:12] else 0
+            unpaid = max(Fraction(0), unpaid - Fraction(withheld, scale))
+            credits.append(credit._replace(amount=credit.amount - withheld))
+    return [] if unpaid else [credit for credit in credits if credit.amount]
+
+
+def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
+    if not change.kept and (row := grants.grant_of(books, key[17:49])) is not None:
+        add_needs(books, change.id, payout(books, change, row))
+
+
 def _restate_class(books: Books, place: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
     journal, ratio = Journal.today(books, place, row.company), change.kept
     if change.is_rescaling:
@@ -148,8 +179,13 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
         _record(journal, GrantSplit(change.asset, row.terms.grant, *change.kept.as_integer_ratio()))
     elif not change.kept:
         part = _assumed_in(books, change, row.company)
+        is_counted = require_reorganisation(books, change.id).cancels_last
+        if credits := payout(books, change, row) if is_counted else []:
+            position = free_position(row.terms.holder, _vested(books, change, row))
+            pay_credits(books, place, change, position, [Credit(change.asset, 0), *credits])
         successor = "" if part is None else _assume(journal, change, part, row)
-        grants.cancel(journal, row, f"replaced by {successor} in a merger" if successor else "merger")
+        reason = "paid out in a merger" if credits else "merger"
+        grants.cancel(journal, row, f"replaced by {successor} in a merger" if successor else reason)
 
 
 def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:
@@ -197,6 +233,7 @@ def _is_certifying(books: Books, asset: bytes) -> bool:
 FOLLOWERS: Final[tuple[Follower[Any] | Busy, ...]] = (
     Busy(_is_certifying),
     Follower(ClassRow, Stage.CHECK, _check, ClassRow.prefix),
+    Follower(GrantOfClass, Stage.FUND, _count_grant, GrantOfClass.prefix, gate=Gate.ONE_COMMIT_POINT),
     Follower(ClassRow, Stage.RESTATE, _restate_class, ClassRow.prefix),
     Follower(HolderRow, Stage.RESTATE, _restate_holder, HolderRow.prefix),
     Follower(GrantOfClass, Stage.RESTATE, _restate_grant, GrantOfClass.prefix),

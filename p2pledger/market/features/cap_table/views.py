@@ -6,6 +6,7 @@ shown to those who may read that holding, and the journal to those who may read 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import islice
@@ -24,7 +25,8 @@ from p2pledger.market.conditions.certificates import (
     entry_key,
     require_class,
 )
-from p2pledger.market.conditions.reorganisations import converting_among
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.reorganisations import Change, converting_among
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
 from p2pledger.market.features.cap_table.grants import (
@@ -34,11 +36,14 @@ from p2pledger.market.features.cap_table.grants import (
     grant_of,
     pending_changes,
 )
+from p2pledger.market.features.cap_table.reorganisation import payout
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
+from p2pledger.market.features.corporate_actions.reorganisation_views import announced_reorganisations, funding_tasks
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
@@ -63,6 +68,8 @@ _GRANTS_PAGE: Final = 100
 _JOURNAL_PAGE: Final = 250
 _JOURNAL_BYTES: Final = 200_000
 _MAX_TASKS: Final = 100
+_MAX_PAYOUTS: Final = 1_000
+"""The grants that the forecast of a merger's funding reads."""
 _WARNING_DAYS: Final = 90
 
 
@@ -328,8 +335,26 @@ def _journal_line(read: Reading, number: int, is_imported: bool, entry: EntryRow
     )
 
 
+def _unfunded_payouts(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
+    """Yield what the announcing account of a merger lacks once the payouts of vested options are added."""
+    books = read.books
+    for action, row in announced_reorganisations(read):
+        terms, payouts = row.terms, Counter[bytes]()
+        if terms.by not in accounts or not terms.is_mandatory:
+            continue
+        change = Change(books, terms, circulating(books, terms.asset))
+        for key, _ in islice(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)), _MAX_PAYOUTS):
+            if not change.kept and (grant := grant_of(books, key[17:49])) is not None:
+                for credit in payout(books, change, grant):
+                    payouts[credit.asset] += credit.amount
+        if payouts:
+            yield from funding_tasks(read, action, row, payouts, ", vested options included")
+
+
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield vested options that expire within 90 days or may lose value in a reorganisation, and unfinished imports."""
+    if read.place.has(Gate.ONE_COMMIT_POINT):
+        yield from _unfunded_payouts(read, accounts)
     today = read.place.time_ms // DAY_MS
     for account in sorted(accounts):
         for key, _ in islice(read.books.rows(GrantOfHolder, GrantOfHolder.prefix(account)), _MAX_TASKS):

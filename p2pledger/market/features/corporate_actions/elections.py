@@ -21,9 +21,10 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.market.move import force, move
+from p2pledger.market.move import force, move, require_movable
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import Order
@@ -38,9 +39,10 @@ class ElectRule:
     signed by   by
     needs       a reorganisation of this asset that offers the option, before the end of its record date; enough free
                 units, and free money for the subscription price; an outturn for these units, which the account may hold
+                and use. Unless the action is mandatory or the election shrinks, no regulatory order over its funding
     changes     the units and the money are set aside, in place of the account's earlier election of the option
     refuses     not_permitted, unknown_action, action_closed, bad_election (naming the reason), insufficient_free,
-                ineligible, holder_limit, the guards
+                ineligible, holder_limit, order_stops, the guards
     """
 
     def must_sign(self, books: Books, operation: Elect) -> Iterator[bytes]:
@@ -61,7 +63,8 @@ class ElectRule:
         if earlier is not None:
             return_election(books, place, earlier, operation.code)
         if units:
-            _elect(books, place, Change(books, terms, 0, option), operation)
+            has_prior_right = terms.is_mandatory or (earlier is not None and units <= earlier.units)
+            _elect(books, place, Change(books, terms, 0, option), operation, has_prior_right=has_prior_right)
 
 
 def _require(is_met: bool, reason: str) -> None:
@@ -69,7 +72,7 @@ def _require(is_met: bool, reason: str) -> None:
         raise Refused(Reason.BAD_ELECTION, reason)
 
 
-def _elect(books: Books, place: BlockContext, change: Change, operation: Elect) -> None:
+def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, *, has_prior_right: bool) -> None:
     account, terms, units = operation.by, change.terms, operation.units
     outturn = change.outturn(units)
     _require(bool(outturn), "so few units bring nothing")
@@ -77,13 +80,22 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect) 
     if max(paid, *outturn.values()) > U64_MAX:
         raise Refused(Reason.OVERFLOW)
     for asset, amount in outturn.items():
-        holders.judge(books, place, asset, holder_of(books, account), amount, holder_of(books, terms.by))
+        if place.has(Gate.ONE_COMMIT_POINT):
+            credit = Movement(
+                asset, terms.by, Spot(Bucket.PAID_IN, terms.id), account, FREE_SPOT, amount, Cause.OWNER, 0
+            )
+            require_movable(books, place, credit, has_prior_right=has_prior_right)
+        else:
+            holders.judge(books, place, asset, holder_of(books, account), amount, holder_of(books, terms.by))
         holders.promise(books, asset, account, amount)  # Later elections and transfers must leave room for it.
     row = Election(terms.id, account, operation.option, units, paid)
     spot = election_spot(row)
     for asset, amount in _deposits(terms, row):
         route, purpose = (account, FREE_SPOT, account, spot), Purpose(row, terms.id)
         move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code, purpose))
+    if paid and place.has(Gate.ONE_COMMIT_POINT):
+        payment = Movement(terms.money, account, spot, terms.by, FREE_SPOT, paid, Cause.OWNER, 0)
+        require_movable(books, place, payment, has_prior_right=True)  # A freeze of the holder voids the election later.
     books.put(Election, Election.key(spot.reference), row)
     _count(books, row, units)
 

@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import ceil
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock, Table
 from p2pledger.market.conditions.custody import Beneficiary, allocated
 from p2pledger.market.conditions.omnibus import credit_customer, reallocate
 from p2pledger.market.conditions.reorganisations import Change, Credit
+from p2pledger.market.features.corporate_actions.reorganisation_rules import pay_in
+from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.orders.reorganisation import follow_position
-from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, restate
-from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 
 _FREE: Final = b"\0" + NOBODY
 _CUSTOMER, _LOCK, _ENCUMBRANCE = b"\1", b"\2", b"\3"
+_MERGING: Final = (Bucket.FREE, Bucket.ESCROWED, Bucket.COMMITTED, Bucket.PAID_IN)
+"""The free units, and the buckets of the business that a reorganisation cancels."""
 
 
 class Position(NamedTuple):
@@ -86,6 +92,34 @@ def free_position(account: bytes, units: int) -> Position:
     return Position(account + _FREE, FREE_SPOT, units)
 
 
+class Margin:
+    """Counts what positions may need beyond their credits once resting business is cancelled. It takes them in order.
+
+    Cancelling merges an account's reserved units with its free ones, so that fractions add up to whole units. A
+    committed position may also split, because the units of its open trades stay. In a partial call, any of this shifts
+    the called units among all positions of the account. ``merged`` has the units of ``account`` that may merge so far.
+    """
+
+    def __init__(self, change: Change, account: bytes = b"", merged: int = 0) -> None:
+        self._change, self._account, self.merged = change, account, merged
+
+    def add(self, position: Position, called: int) -> list[Credit]:
+        change, bucket = self._change, position.spot.bucket
+        before = self.merged if position.account == self._account else 0
+        is_call = change.terms.kind is ReorganisationKind.PARTIAL_CALL
+        units = called if is_call or (bucket in _MERGING and not position.customer) else 0
+        self._account, self.merged = position.account, before + units
+        margin = []
+        if before and units:
+            joint, *parts = (change.outturn(each, each) for each in (self.merged, before, units))
+            for asset in change.others:
+                margin.append(Credit(asset, max(0, joint.get(asset, 0) - sum(each.get(asset, 0) for each in parts))))
+        for part in change.parts if bucket is Bucket.COMMITTED else ():
+            if part.fraction_price and part.ratio.denominator > 1:
+                margin.append(Credit(change.terms.money, ceil(part.fraction_price)))
+        return margin
+
+
 def convert(books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
     """Replace a position by its credits, in its spot."""
     asset, account, customer = change.asset, position.account, position.customer
@@ -121,7 +155,27 @@ def pay_credits(
 ) -> None:
     """Deliver all credits but the first from the funding."""
     for credit in credits[1:]:
+        if credit.amount and place.has(Gate.ONE_COMMIT_POINT):
+            credit = _funded_part(books, place, change, position, credit)
         if credit.amount:
             force(books, place, delivery(change, position, credits[0].amount, credit))
             if position.customer:
                 credit_customer(books, position.account, credit.asset, position.customer, credit.amount)
+
+
+def _funded_part(books: Books, place: BlockContext, change: Change, position: Position, credit: Credit) -> Credit:
+    """Return the part of a credit that the funding covers. The announcing account adds the rest, or owes it.
+
+    Only rounding can be missing: a regulatory order or a central counterparty may take units that CANCEL has freed, so
+    that they are converted in another account than they were counted in.
+    """
+    payer, asset = change.terms.by, credit.asset
+    if (lacking := credit.amount - amount_in(books, asset, payer, Spot(Bucket.PAID_IN, change.id))) > 0:
+        mark = books.mark()
+        try:
+            pay_in(books, place, change.terms, asset, lacking, 0)
+        except Refused:
+            books.back_to(mark)
+            owe(books, place, payer, position.account, asset, lacking, DebtCause.INCOME, change.id, position.customer)
+            return credit._replace(amount=credit.amount - lacking)
+    return credit

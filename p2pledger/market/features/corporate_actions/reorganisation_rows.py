@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 from hashlib import sha256
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -14,11 +14,11 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import Formed, since
 
 
 class Step(IntEnum):
-    """The steps of a reorganisation, in order (``reorganising.py``). The numbers are stored."""
+    """The steps of a reorganisation (``reorganising.py``). The numbers are stored, and give the order of version 5."""
 
     WAIT = 0
     CHECK = 1
@@ -53,6 +53,9 @@ class Reorganisation(PartRow):
     ``elected`` has the units of each option. Within a step, ``follower`` numbers the current follower, ``after`` is the
     last key or position that is done, and ``seen`` the units up to there. ``needs`` is what the announcing account must
     provide. ``circulating`` is the supply when the conversion began. ``lapsed`` is the reason why it took no effect.
+
+    ``cancels_last``: its CHECK ran under rules version 6, so that CANCEL follows FUND. ``merged`` has the counted units
+    of the account at ``after`` that CANCEL may merge.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -70,6 +73,13 @@ class Reorganisation(PartRow):
     positions: int = 0
     lapsed: str = ""
     announced_ms: int = 0
+    cancels_last: Annotated[bool, since(6)] = False
+    merged: Annotated[int, since(6)] = 0
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether ``needs`` has the outturns of all holders, or the reorganisation has ended without them."""
+        return self.step >= Step.FUND or (self.step is Step.CANCEL and self.cancels_last)
 
 
 @dataclass(frozen=True, slots=True)

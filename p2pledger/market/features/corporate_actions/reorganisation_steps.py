@@ -1,22 +1,30 @@
-"""What the steps of a reorganisation share: their order, their page size, and the lapse."""
+"""What the steps of a reorganisation share: their order, their page size, the funding, and the lapse."""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.market.conditions.reorganisations import Credit
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
     Step,
+    Total,
+    put_reorganisation,
+    require_reorganisation,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.primitives.codec import big_bytes
 from p2pledger.primitives.frozen_records import replace
 
 PAGE: Final = 128
 _VOLUNTARY_SKIPS: Final = frozenset(
     {Step.CANCEL, Step.COUNT_POSITIONS, Step.PREPARE, Step.CONVERT_POSITIONS, Step.RESTATE, Step.FOLLOW}
 )
+_CANCELLING_LAST: Final = {Step.CHECK: Step.VET_ELECTIONS, Step.FUND: Step.CANCEL, Step.CANCEL: Step.PREPARE}
 
 Progress: TypeAlias = tuple[Reorganisation, int]
 """The row after a page of work, and the cost."""
@@ -27,10 +35,9 @@ def page_size(place: BlockContext) -> int:
 
 
 def next_step(row: Reorganisation) -> Reorganisation:
-    step = Step(row.step + 1)
-    while step in _VOLUNTARY_SKIPS and not row.terms.is_mandatory:
-        step = Step(step + 1)
-    return replace(row, step=step, follower=0, after=b"", seen=0)
+    step = _CANCELLING_LAST[row.step] if row.cancels_last and row.step in _CANCELLING_LAST else Step(row.step + 1)
+    row = replace(row, step=step, follower=0, after=b"", seen=0, merged=0)
+    return next_step(row) if step in _VOLUNTARY_SKIPS and not row.terms.is_mandatory else row
 
 
 def lapse(row: Reorganisation, reason: str) -> Reorganisation:
@@ -39,3 +46,16 @@ def lapse(row: Reorganisation, reason: str) -> Reorganisation:
 
 def funding_in(books: Books, row: Reorganisation, asset: bytes) -> int:
     return amount_in(books, asset, row.terms.by, Spot(Bucket.PAID_IN, row.terms.id))
+
+
+def needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
+    """Return a reorganisation whose announcing account must also provide these credits."""
+    needs = Counter({each.asset: int.from_bytes(each.amount, "big") for each in row.needs})
+    for credit in credits:
+        needs[credit.asset] += credit.amount
+    return replace(row, needs=tuple(Total(asset, big_bytes(amount)) for asset, amount in sorted((+needs).items())))
+
+
+def add_needs(books: Books, identifier: bytes, credits: Iterable[Credit]) -> None:
+    """For followers of ``Stage.FUND``: count the credits of a claim that is no position."""
+    put_reorganisation(books, needing(require_reorganisation(books, identifier), credits))

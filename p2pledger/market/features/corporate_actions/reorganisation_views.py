@@ -12,7 +12,7 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change, Involved
 from p2pledger.market.feature import CashFlow
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
-from p2pledger.market.features.corporate_actions.positions import Position, positions_after, positions_of
+from p2pledger.market.features.corporate_actions.positions import Margin, Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
     Reorganisation,
@@ -23,6 +23,7 @@ from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.reading import days
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
@@ -126,36 +127,50 @@ def _change(read: Reading, terms: AnnounceReorganisation, option: int = 0) -> Ch
     return Change(read.books, terms, circulating(read.books, terms.asset), option)
 
 
-def _by_default(read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position]) -> Counter[bytes]:
+def _by_default(
+    read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position], *, with_margin: bool = False
+) -> Counter[bytes]:
     """Return the outturns of so many units without an election, which lie in the positions ``held``.
 
     Each position has its own fraction. Those beyond the limit, and those hidden from the reader, count as one.
     """
     change, found = _change(read, terms), Counter[bytes]()
+    margin = Margin(change)
     for each in islice(held, 0 if terms.kind is ReorganisationKind.PARTIAL_CALL else _MAX_POSITIONS):
         elections = (election_id(terms.id, each.account, option + 1) for option in range(terms.options))
         is_elected = each.spot.bucket is Bucket.ESCROWED and each.spot.reference in elections
         if not is_elected and read.scope.may_read(each.account, terms.asset):
             found.update(change.outturn(each.units))
             units -= each.units
+            for credit in margin.add(each, each.units) if with_margin else ():
+                found[credit.asset] += credit.amount
     found.update(change.outturn(max(units, 0)))
     return found
 
 
 def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
-    if row.step >= Step.FUND:
+    if row.is_counted:
         return {each.asset: int.from_bytes(each.amount, "big") for each in row.needs}
     terms, tendered, needs = row.terms, sum(row.elected), Counter[bytes]()
-    for option, units in enumerate(row.elected, 1):
+    rest_by_option = Counter(dict(enumerate(row.elected, 1)))
+    is_prorated = 0 < terms.units < tendered
+    for _, each in islice(
+        read.books.rows(Election, Election.prefix(terms.id[:16])), 0 if is_prorated else _MAX_POSITIONS
+    ):
+        if read.scope.may_read(each.account, terms.asset):  # Each election has its own fraction.
+            needs.update(_change(read, terms, each.option).outturn(each.units))
+            rest_by_option[each.option] -= each.units
+    for option, units in rest_by_option.items():
         accepted = units * min(terms.units or tendered, tendered) // (tendered or 1)
         needs.update(_change(read, terms, option).outturn(accepted))
     if terms.is_mandatory:
         rest = circulating(read.books, terms.asset) - tendered
-        needs.update(_by_default(read, terms, rest, positions_after(read.books, terms.asset, b"")))
+        held = positions_after(read.books, terms.asset, b"")
+        needs.update(_by_default(read, terms, rest, held, with_margin=read.place.has(Gate.ONE_COMMIT_POINT)))
     return {asset: amount for asset, amount in sorted(needs.items()) if asset != terms.asset}
 
 
-def _announced(read: Reading) -> Iterator[tuple[ActionRow, Reorganisation]]:
+def announced_reorganisations(read: Reading) -> Iterator[tuple[ActionRow, Reorganisation]]:
     for key, _ in read.books.rows(Involved):
         row = read.books.row(Reorganisation, Reorganisation.key(key[17:49]))
         if row is not None and row.terms.asset == key[1:17] and row.step is Step.WAIT:
@@ -187,7 +202,7 @@ def outturns(read: Reading, fields: Fields) -> Outturns:
             account, terms.id, kind_of(terms), terms.asset, action.record_ms, option,
             _decimal(read, terms.asset, units), _amounts(read, found),
         )
-        for action, row in _announced(read)
+        for action, row in announced_reorganisations(read)
         for terms in [row.terms]
         for account in accounts
         for option, units, found in _expected(read, terms, account)
@@ -201,7 +216,7 @@ def _position(line: OutturnLine) -> bytes:
 
 def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
     """Yield the elections that holders may make, and the outturns that an announcing account lacks."""
-    for action, row in _announced(read):
+    for action, row in announced_reorganisations(read):
         terms, end_ms = row.terms, elections_end_ms(read.books, action)
         title = f"{kind_of(terms).replace('_', ' ')} of {asset_text(terms.asset)}"
         for account in sorted(accounts) if terms.is_elective and read.place.time_ms < end_ms else ():
@@ -209,13 +224,21 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
                 yield TaskLine("elect", terms.id, account, end_ms, what)
         if terms.by in accounts:
-            needs = {**dict.fromkeys(_change(read, terms).others, 0), **_needs(read, row)}
-            for asset, need in needs.items():
-                has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
-                if has < max(need, 1):
-                    lacks = _units(read, asset, need - has) if need else "cash for fractions in"
-                    what = f"{title} lapses unless {read.called(terms.by)} provides {lacks} {asset_text(asset)}"
-                    yield TaskLine("fund_action", terms.id, terms.by, end_ms, what)
+            yield from funding_tasks(read, action, row, dict.fromkeys(_change(read, terms).others, 0))
+
+
+def funding_tasks(
+    read: Reading, action: ActionRow, row: Reorganisation, more: Mapping[bytes, int], note: str = ""
+) -> Iterator[TaskLine]:
+    """Yield what the announcing account lacks for the holders' outturns and so much more, by asset."""
+    terms, needs, end_ms = row.terms, Counter(more), elections_end_ms(read.books, action)
+    needs.update(_needs(read, row))
+    for asset, need in needs.items():
+        has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
+        if has < max(need, 1) and (not note or asset in more):
+            lacks = _units(read, asset, need - has) if need else "cash for fractions in"
+            what = f"{_change(read, terms).title} lapses unless {read.called(terms.by)} provides {lacks}"
+            yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {asset_text(asset)}{note}")
 
 
 def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:
@@ -224,7 +247,7 @@ def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:
 
 def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]:
     """Yield the expected outturns. Those of a tender with limits are not agreed. Subscription money is not free."""
-    for action, row in _announced(read):
+    for action, row in announced_reorganisations(read):
         terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
         is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)
         for account in accounts:

@@ -2,10 +2,11 @@
 
     WAIT                 for earlier work on the asset, and for any other conversion
     CHECK                followers may stop it
-    CANCEL               followers end resting business, whose units become free
     VET_ELECTIONS        elections that a regulatory order holds are void
-    COUNT_..., FUND      the outturns are added up; missing funding is drawn from the announcing account
-    ---------------------- until here it can lapse, and no holder has lost anything ----------------------
+    COUNT_...            the outturns are added up, with a margin for the positions that CANCEL will merge
+    FUND                 followers add other claims; missing funding is drawn; all that is paid must be usable
+    ---------------------- the commit point: until here it can lapse, and nobody has lost anything -------
+    CANCEL               followers end resting business, whose units become free
     PREPARE              followers see the old positions for the last time
     SETTLE_ELECTIONS     elected units are exchanged
     CONVERT_POSITIONS    all other positions are converted (``positions.py``)
@@ -14,7 +15,8 @@
     REOPEN, RESUME       the surplus returns, the register reopens, and postponed tasks are queued again
 
 A voluntary action skips the steps of positions and followers, except CHECK. All progress is in the state, so block
-boundaries and restarts make no difference.
+boundaries and restarts make no difference. Under rules version 5, CANCEL follows CHECK. A reorganisation that has
+passed CHECK at the upgrade keeps that order (``Reorganisation.cancels_last``).
 
 A partial call and an oversubscribed tender round the running sum of units, as ``payout.py`` does. The total is then
 exact, and each position is within one unit of its share.
@@ -22,8 +24,7 @@ exact, and each position is within one unit of its share.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -47,13 +48,18 @@ from p2pledger.market.features.corporate_actions.elections import is_frozen, ret
 from p2pledger.market.features.corporate_actions.entitlements import MOVING_COST, READING_COST, cost_of
 from p2pledger.market.features.corporate_actions.followers import run_followers
 from p2pledger.market.features.corporate_actions.plain_holdings import PlainHoldings
-from p2pledger.market.features.corporate_actions.positions import Position, convert, positions_after
+from p2pledger.market.features.corporate_actions.positions import (
+    Margin,
+    Position,
+    convert,
+    is_last_of_account,
+    positions_after,
+)
 from p2pledger.market.features.corporate_actions.register_closure import begin_conversion, reopen_register, resume_tasks
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
     Reorganisation,
     Step,
-    Total,
     put_reorganisation,
     require_reorganisation,
 )
@@ -62,13 +68,17 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
     Progress,
     funding_in,
     lapse,
+    needing,
     next_step,
     page_size,
 )
-from p2pledger.market.holdings.buckets import Bucket
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.bulk_tasks import in_runs
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.primitives.codec import U64_MAX, big_bytes
+from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.move import require_movable
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
@@ -83,9 +93,11 @@ def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, referenc
     if row.step is Step.WAIT:
         return begin_conversion(catalogue, books, place, row)
     books.is_reorganising = conversion_of(books, reference) is not None
+    if row.step is Step.CHECK and place.has(Gate.ONE_COMMIT_POINT):
+        row = replace(row, cancels_last=True)
     mark = books.mark()
     try:
-        run = _STEPS.get(row.step) or partial(run_followers, catalogue)
+        run = _STEPS.get(row.step) or partial(_fund if row.step is Step.FUND else run_followers, catalogue)
         row, cost = run(books, place, row)
     except Refused as refusal:
         if row.step not in (Step.CHECK, Step.FUND):
@@ -134,14 +146,7 @@ def _exchange_elections(books: Books, place: BlockContext, row: Reorganisation) 
             settle_election(books, place, change, election, accepted)
         else:
             credits += change.credits(accepted)[1:]
-    return _after_elections(replace(_needing(row, credits), seen=seen), page)
-
-
-def _needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
-    needs = Counter({each.asset: int.from_bytes(each.amount, "big") for each in row.needs})
-    for credit in credits:
-        needs[credit.asset] += credit.amount
-    return replace(row, needs=tuple(Total(asset, big_bytes(amount)) for asset, amount in sorted((+needs).items())))
+    return _after_elections(replace(needing(row, credits), seen=seen), page)
 
 
 # Positions
@@ -154,17 +159,21 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
         return next_step(row), 1
     after, seen, plain = row.after, row.seen, PlainHoldings(change)
     counted: list[Credit] = []
+    margin = Margin(change, after[:32], row.merged)
 
     def in_python(most: int) -> int:
         nonlocal after, seen
         page = list(islice(positions_after(books, change.asset, after), most))
         for position in page:
-            credits = change.credits(position.units, _called(change, seen, position))
+            credits = change.credits(position.units, called := _called(change, seen, position))
             after, seen = position.mark, seen + position.units
             if not is_counting:
                 convert(books, place, change, position, credits)
             elif position.spot.bucket is not Bucket.ESCROWED or position.spot.reference[:16] != change.id[:16]:
                 counted.extend(credits[1:])
+                counted.extend(margin.add(position, called) if row.cancels_last else ())
+            else:
+                margin.add(position, 0)
         return len(page)
 
     def in_core(branch: core.Branch, most: int) -> int:
@@ -175,7 +184,11 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
         return run.holdings
 
     count = in_runs(books, limit, in_core, in_python)
-    row = _needing(row, counted) if is_counting else replace(row, positions=row.positions + count)
+    if is_counting:
+        is_inside = row.cancels_last and not is_last_of_account(books, change.asset, after)
+        row = replace(needing(row, counted), merged=margin.merged * is_inside)  # The core's runs skip ``margin``.
+    else:
+        row = replace(row, positions=row.positions + count)
     cost = cost_of(place, count, READING_COST if is_counting else MOVING_COST)
     return (replace(row, after=after, seen=seen) if count == limit else next_step(row)), cost
 
@@ -188,8 +201,15 @@ def _called(change: Change, seen: int, position: Position) -> int:
     return _share(seen, position.units, min(change.terms.units, whole), whole, int.from_bytes(change.id, "big") % whole)
 
 
-def _fund(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+# The commit point
+
+
+def _fund(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     """Make sure that nothing can fail from here on."""
+    if row.cancels_last and row.terms.is_mandatory:
+        visited, cost = run_followers(catalogue, books, place, row)
+        if visited.step is Step.FUND:
+            return replace(visited, needs=require_reorganisation(books, row.terms.id).needs), cost
     terms, supply = row.terms, require_asset(books, row.terms.asset)
     if sum(row.elected) < terms.min_units:
         raise Refused(Reason.BAD_ACTION, "too few units were tendered")
@@ -202,6 +222,8 @@ def _fund(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     removed = row.circulating if change.kept < 1 else 0
     if max(max(supply.issued, row.circulating) + added, supply.redeemed + removed) > U64_MAX:
         raise Refused(Reason.OVERFLOW, "the supply would exceed 64 bits")
+    if place.has(Gate.ONE_COMMIT_POINT):
+        _require_usable(books, place, row)
     for need in row.needs:
         missing = int.from_bytes(need.amount, "big") - funding_in(books, row, need.asset)
         try:
@@ -210,6 +232,17 @@ def _fund(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
         except Refused:
             raise Refused(Reason.BAD_ACTION, f"not funded in {asset_text(need.asset)}") from None
     return next_step(row), len(row.needs)
+
+
+def _require_usable(books: Books, place: BlockContext, row: Reorganisation) -> None:
+    """Refuse an asset that its receivers could not use: an outturn, tendered units, or subscription money."""
+    terms, assets = row.terms, [need.asset for need in row.needs]
+    if any(row.elected):
+        assets += [terms.asset] * (terms.kind is ReorganisationKind.TENDER) + [terms.money] * bool(terms.price)
+    route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
+    for asset in assets:
+        # Holders rank before an order over the announcing account: ``elections.py`` admits no claim after it.
+        require_movable(books, place, Movement(asset, *route, 1, Cause.OWNER, 0), has_prior_right=True)
 
 
 def _require_may_buy(books: Books, place: BlockContext, row: Reorganisation) -> None:
@@ -224,11 +257,10 @@ _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Prog
     Step.VET_ELECTIONS: _return_elections,
     Step.COUNT_ELECTIONS: _exchange_elections,
     Step.COUNT_POSITIONS: _exchange_positions,
-    Step.FUND: _fund,
     Step.SETTLE_ELECTIONS: _exchange_elections,
     Step.CONVERT_POSITIONS: _exchange_positions,
     Step.RETURN_ELECTIONS: _return_elections,
     Step.REOPEN: reopen_register,
     Step.RESUME: resume_tasks,
 }
-"""Each of the other steps is a ``Stage``, in which the rows of the features follow."""
+"""Each of the other steps is a ``Stage``, in which the rows of the features follow. FUND then does its own work."""

@@ -48,6 +48,7 @@ from p2pledger.market.features.restrictions.sales import (
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, ProposeDrag
@@ -79,6 +80,8 @@ def _require_allowed(books: Books, place: BlockContext, restriction: Restriction
     require_no_takeover(books, restriction)
     if circulating(books, row.asset) > row.quantity:
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
+    if place.has(Gate.ONE_COMMIT_POINT) and circulating(books, row.asset) + _options(books, row.asset) > row.quantity:
+        raise Refused(Reason.BAD_SALE, "not funded: shares or options were added after the bid")
     buyer = holder_of(books, row.buyer)
     others = circulating(books, row.asset) - holders.sum_of(books, row.asset, buyer).amount
     holders.judge(books, place, row.asset, buyer, others, row.company)
@@ -116,7 +119,8 @@ class ConsentToDragRule(SignedBy):
 
     who may     each holder once, except the company
     signed by   by
-    needs       an open drag-along that the present terms allow, and whose money covers all shares; free shares
+    needs       an open drag-along that the present terms allow, and whose money covers all shares and options;
+                free shares
     changes     these shares move from free to escrowed. With the majority: a merger for cash is announced for today,
                 or with ten days' notice to the holders of options; the buyer's money is paid in for it; other
                 announced actions that reorganise the share or pay in it are withdrawn; a scheduled

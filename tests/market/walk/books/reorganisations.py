@@ -1,7 +1,8 @@
 """Each position gets exactly its outturns, a reorganisation lapses only for a true reason, and nobody mixes units.
 
-The books keep the elections from the operations. They take their own register when the outturns are to be funded, and
-compare it with all that the conversion then changes. The ledger's row tells them only which step a task belongs to.
+The books keep the elections from the operations. They take their own register when the positions are to be converted,
+and compare it with all that the conversion then changes. The ledger's row tells them only which step a task belongs to.
+From rules version 6 on, a reorganisation ends no business before it is funded in assets that can be used.
 """
 
 from __future__ import annotations
@@ -9,14 +10,25 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from fractions import Fraction
 from hashlib import sha256
+from math import ceil
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holding, Lock
+from p2pledger.market.conditions.certificates import ClassRow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.conditions.postings import PostingRow
+from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
+from p2pledger.market.features.netting.guarantees import Guarantee
+from p2pledger.market.features.offerings.rows import OfferingRow
+from p2pledger.market.features.offers.rules import OfferRow
+from p2pledger.market.features.restrictions.rows import SaleRow
+from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
+from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -25,6 +37,7 @@ from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.walk.books.claims import Claims
 from tests.market.walk.books.outturns import Outturns, drawn, is_mandatory
 from tests.market.walk.books.records import Block, Task, may_lack, name
@@ -34,6 +47,9 @@ FREE, SHARE, LOCKED, ENCUMBERED = range(4)
 Position = tuple[bytes, bytes, int, bytes]
 """Asset, account, sort, and the customer, controller or reference."""
 _ROWS = Holding, Beneficiary, Lock, Encumbrance
+_BUSINESS = CommitmentRow, GrantRow, Guarantee, InstructionRow, OfferingRow, OfferRow, PostingRow, SaleRow
+"""Trading orders, and all else that has units set aside, show by their movements."""
+_UNUSABLE = AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.INACTIVE | AssetFlag.ORDERED
 _MAX_TASKS = 3_000
 
 
@@ -55,6 +71,9 @@ class Event:
     """Whether an operation announced it, and not another feature."""
     is_withdrawn: bool = False
     tasks: int = 0
+    has_commit_point: bool = False
+    """Whether it began under rules version 6."""
+    is_funded: bool = False
 
     def reference(self, account: bytes, option: int) -> bytes:
         return self.terms.id[:16] + sha256(self.terms.id + account + bytes((option,))).digest()[:16]
@@ -109,19 +128,25 @@ class Reorganisations:
         terms, event.tasks = event.terms, event.tasks + (was.step is not Step.WAIT)
         if event.tasks == _MAX_TASKS:
             yield f"step {was.step.name} does not end"
-        if was.step is Step.FUND:
-            yield from self._fund(task, event, bool(now.lapsed))
-            if is_mandatory(terms) and not now.lapsed:
-                event.claims = Claims(Outturns.of(terms, task.before, event.supply), self.counts)
-                event.claims.begin(task.before, place)
+        event.has_commit_point |= was.step is Step.CHECK and place.rules_version >= 6
+        if event.has_commit_point and not event.is_funded:
+            yield from (f"it has ended {what} before it was sure to complete" for what in _ended_by(task, event))
+        if was.step is Step.FUND and now.step is not Step.FUND:
+            yield from self._fund(task, place, event, now.lapsed)
         elif now.lapsed and not was.lapsed:
             self.counts[f"reorganisations: stopped in step {was.step.name}"] += 1
+            if event.is_funded:
+                yield "it lapsed after its commit point"
         if event.claims:
             yield from event.claims.task(task)
             if was.step is Step.FOLLOW and now.step is not Step.FOLLOW:
                 yield from event.claims.end(task.after, place)
+        if event.is_funded and event.register is None and now.step is not Step.CANCEL:
+            self._take_register(task.after, place, event)
         if was.step in (Step.SETTLE_ELECTIONS, Step.CONVERT_POSITIONS):
             yield from self._convert(task, event, is_done=now.step > Step.CONVERT_POSITIONS)
+        elif was.step is Step.RESTATE and event.has_commit_point and any(task.changed(GrantRow)):
+            yield from self._pay_options(task, event)
         elif any(each.source != each.target and not _is_excepted(event, each) for each in task.movements):
             yield f"units changed hands in step {was.step.name}"
         if now.step > Step.REOPEN:
@@ -133,30 +158,66 @@ class Reorganisations:
             if any(key[48:64] == terms.id[:16] for key, _ in task.after.rows(Encumbrance)):
                 yield "funding or elected units stay set aside"
 
-    def _fund(self, task: Task, event: Event, has_lapsed: bool) -> Iterator[str]:
+    def _fund(self, task: Task, place: BlockContext, event: Event, lapsed: str) -> Iterator[str]:
         terms, books = event.terms, task.before
         register = positions(books, terms.asset)
         event.supply = sum(units for position, units in register.items() if position[2] != SHARE)
         is_void = sum(event.elections.values()) < terms.min_units
         is_void |= terms.kind is Kind.PARTIAL_CALL and terms.units > event.supply
-        if not is_void:
-            event.lacking = _due(event, register, Outturns.of(terms, books, event.supply))
+        outturns = Outturns.of(terms, books, event.supply)
+        due = Counter() if is_void else _due(event, register, outturns)
+        needs = Counter({at[0]: -change for at, change in due.items() if at[1:] == (terms.by, ENCUMBERED, terms.id)})
+        margin = Counter()
+        if event.has_commit_point and is_mandatory(terms) and not is_void:
+            for _, grant in books.rows(GrantRow):
+                needs += _payout(books, event, grant)
+            for _ in (position for position in register if position[2] != FREE):  # Cancelling changes the rounding.
+                margin += outturns.rounding()
+            del margin[terms.asset]
         is_short = False
-        for (asset, *spot), change in event.lacking.items():
-            if spot == [terms.by, ENCUMBERED, terms.id]:
-                missing = -change - positions(books, asset)[asset, *spot]
-                is_void |= missing > books.holding(asset, terms.by).free
-                is_guarded = books.asset(asset).flags or books.account(terms.by).flags
-                is_short |= missing > 0 and bool(is_guarded or may_lack(books, terms.by, asset, missing))
-        new = sum(change for at, change in event.lacking.items() if at[0] == terms.asset and at[2] != SHARE)
+        for asset in needs + margin:
+            missing = needs[asset] - positions(books, asset)[asset, terms.by, ENCUMBERED, terms.id]
+            is_void |= missing > books.holding(asset, terms.by).free
+            is_guarded, missing = books.asset(asset).flags or books.account(terms.by).flags, missing + margin[asset]
+            is_short |= missing > 0 and bool(is_guarded or may_lack(books, terms.by, asset, missing))
+        if place.rules_version >= 6:
+            is_elected = any(event.elections.values())
+            paid = [*needs, *[terms.money] * bool(terms.price and is_elected)]
+            paid += [terms.asset] * (terms.kind is Kind.TENDER and is_elected)
+            is_void |= any(books.asset(asset).flags & _UNUSABLE & ~AssetFlag.ORDERED for asset in paid)
+            is_short |= any(books.asset(asset).flags & _UNUSABLE for asset in (*paid, *margin))
+        new = sum(change for at, change in due.items() if at[0] == terms.asset and at[2] != SHARE)
         is_huge = books.asset(terms.asset).issued + abs(new) + event.supply >= 2**63
         buys = terms.kind is Kind.TENDER and any(event.elections.values())
         may_be_barred = buys and books.asset(terms.asset).flags & AssetFlag.HOLDERS  # Holder rules bind the offeror.
-        if has_lapsed and not (is_void or is_short or is_huge or may_be_barred):
+        if lapsed and not (is_void or is_short or is_huge or may_be_barred):
             yield "it lapsed without a reason"
-        elif is_void and not has_lapsed:
+        elif is_void and not lapsed:
             yield "it must lapse, and did not"
-        event.register = None if has_lapsed else register
+        event.is_funded = not lapsed
+
+    def _take_register(self, books: Books, place: BlockContext, event: Event) -> None:
+        outturns = Outturns.of(event.terms, books, event.supply)
+        event.register = positions(books, event.terms.asset)
+        event.lacking = _due(event, event.register, outturns)
+        if is_mandatory(event.terms):
+            event.claims = Claims(outturns, self.counts)
+            event.claims.begin(books, place)
+
+    def _pay_options(self, task: Task, event: Event) -> Iterator[str]:
+        due = Counter()
+        for _, grant, _ in task.changed(GrantRow):
+            for asset, amount in _payout(task.before, event, grant).items() if grant else ():
+                due[grant.terms.holder, asset] += amount
+                self.counts["reorganisations: payouts of options that were checked"] += 1
+        for each in task.movements:
+            if each.source_spot.reference == event.terms.id:
+                due[each.target, each.asset] -= each.amount
+            elif each.source != each.target and not _is_excepted(event, each):
+                yield "units changed hands in step RESTATE"
+        for (holder, asset), amount in due.items():
+            if amount:
+                yield f"the options of {name(holder)} were paid {-amount:+} {asset_text(asset)} beside their part"
 
     def _convert(self, task: Task, event: Event, *, is_done: bool) -> Iterator[str]:
         asset, changes = event.terms.asset, Counter()
@@ -167,9 +228,10 @@ class Reorganisations:
         event.register.update({position: change for position, change in changes.items() if position[0] == asset})
         event.lacking.subtract(changes)
         for each in task.movements:
-            if each.cause is Cause.ORDER:  # An order may take what arrives, also from customers.
+            if each.cause is Cause.ORDER or each.target_spot.reference == event.terms.id:  # Or more funding.
                 event.lacking[_position(each.asset, each.source, each.source_spot)] -= each.amount
                 event.lacking[_position(each.asset, each.target, each.target_spot)] += each.amount
+            if each.cause is Cause.ORDER:  # An order may take what arrives, also from customers.
                 event.seized.add((each.asset, each.source, SHARE))
         if not is_done:
             return
@@ -237,6 +299,33 @@ class Reorganisations:
             else:
                 is_taken = any(x.source == account and x.operation == Order.code for x in block.movements)
                 yield from self._void(Election(terms.id, account, option, units, 0), is_taken)
+
+
+def _ended_by(task: Task, event: Event) -> Iterator[str]:
+    """Yield the business that a task has touched, apart from the action's own elections and funding."""
+    yield from (kind.__name__ for kind in _BUSINESS if any(was != now for _, was, now in task.changed(kind)))
+    for each in task.movements:
+        if each.source_spot.reference[:16] not in (b"", event.terms.id[:16]):
+            yield f"business with {each.source_spot.bucket.name.lower()} units"
+
+
+def _payout(books: Books, event: Event, grant: GrantRow) -> Counter[bytes]:
+    """Return what a merger owes for vested options: the outturns that are not assumed, if their cash pays the price."""
+    terms, outturns = event.terms, Outturns.of(event.terms, books, event.supply)
+    is_merger = terms.kind is Kind.MERGER or terms.kind > Kind.TENDER
+    if not is_merger or grant.terms.asset != terms.asset or 0 < grant.expiry_ms <= event.record_ms:
+        return Counter()
+    units = grant.exercisable((event.record_ms - 1) // DAY_MS)
+    for each in terms.outturns:
+        row = books.row(ClassRow, ClassRow.key(each.asset))
+        if each.option == terms.default_option and row and row.company in (grant.company, terms.by):
+            outturns = replace(outturns, terms=replace(terms, outturns=tuple(x for x in terms.outturns if x != each)))
+            break
+    gains, price = +outturns.exchanged(units), Fraction(units * grant.price, grant.share * 10**8)
+    for asset in gains:
+        if price and asset[:12] == grant.terms.money[:12]:
+            gains[asset], price = gains[asset] - ceil(price * 10 ** books.asset(asset).decimals), 0
+    return Counter() if price or min(gains.values(), default=0) < 0 else +gains
 
 
 def _is_excepted(event: Event, movement: Movement) -> bool:
