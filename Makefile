@@ -12,6 +12,7 @@
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
+#   make twins   200 pairs of the same business, with and without a disturbance   TWINS_ARGS='--seeds 1..5000 --jobs 2'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
@@ -31,6 +32,7 @@ PYTEST_ARGS ?=
 FUZZ_SECONDS ?= 30
 BENCH_ARGS ?=
 WALK_ARGS ?=
+TWINS_ARGS ?=
 P2PLEDGER_REQUIRE_CORE ?= 1
 export P2PLEDGER_REQUIRE_CORE
 # Tests and clusters start hundreds of interpreters. Some machines tell them to keep nothing of what they compile, which
@@ -60,7 +62,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk model tsan aarch64 lowest clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins model tsan aarch64 lowest clean environment again
 again:
 
 help:
@@ -132,6 +134,9 @@ sanitize-programs: sanitized-core
 
 walk: $(TOOLS_STAMP)
 	@$(BIN)/python -m tests.market.walk $(WALK_ARGS)
+
+twins: $(TOOLS_STAMP)
+	@$(BIN)/python -m tests.market.twins $(TWINS_ARGS)
 
 model: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger sim model

@@ -1,0 +1,165 @@
+"""What the twins must agree on, and the one list of the differences that are legitimate.
+
+Each party must end with the same units of each asset: its holdings in all buckets, its shares in the omnibus account,
+its options less their price, and its claims less its debts. The same units must be encumbered, and the party must have
+the same votes in each ballot. Units and votes after an extra split are counted in the old units.
+
+An entry of the list follows from the scenario and from the stages of its deals, never from the amounts that differ.
+"""
+
+from collections import Counter
+from enum import Enum
+from fractions import Fraction
+from math import prod
+
+from p2pledger.market.conditions.custody import beneficiaries_of
+from p2pledger.market.features.cap_table.grants import GrantRow
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.market.overview.views import view
+from p2pledger.primitives.responses.ballots import Ballots
+from p2pledger.primitives.responses.views import unpack
+from tests.market.market_world import account
+from tests.market.small_market import key
+from tests.market.twins.business import Auction, Delivery, Offering, Program, Repo, RestingOrder, Trade
+from tests.market.twins.disturbances import Split
+from tests.market.twins.events import Ballot, Reorganisation, is_odd
+from tests.market.twins.market import (
+    ASSETS,
+    LAST_DAY,
+    OMNIBUS,
+    PARTIES,
+    PRICE_FEN,
+    SIGNER,
+    WIND_DOWN_DAY,
+    day_of,
+)
+
+
+class Legitimate(Enum):
+    """The legitimate differences, each with its business reason."""
+
+    INTEREST = "Repo interest and settlement penalties are the price of time, so a delay changes them."
+    ROUNDING = "Each position is rounded on its own, so fractions depend on where the units are on the record date."
+    UNCONCLUDED = (
+        "An order or a subscription binds nobody until it is executed. A split cancels it, and a delayed auction or "
+        "allotment may come after its expiry or after a record date."
+    )
+    TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
+
+
+_NAMES = {asset: name for name, asset in ASSETS.items()}
+
+
+def _accounts(twin):
+    named = {account(name): name for name in PARTIES} | {OMNIBUS: "the omnibus account"}
+    return named | {deal.deployment.id: f"{deal.seller}'s program" for deal in twin.sent if isinstance(deal, Program)}
+
+
+def values(twin):
+    """Return the net units by (party, asset), and the encumbered ones by (party, asset, "encumbered")."""
+    books, names, found = twin.books, _accounts(twin), Counter()
+
+    def add(owner, asset, units, *kind):
+        found[names[owner], _NAMES[asset], *kind] += units / twin.factor(_NAMES[asset], LAST_DAY)
+
+    for asset in ASSETS.values():
+        for owner in names:
+            if (holding := books.holding(asset, owner)).total:
+                add(owner, asset, holding.total)
+                add(owner, asset, holding.locked, "encumbered")
+        for customer, units in beneficiaries_of(books, OMNIBUS, asset):
+            add(customer, asset, units)
+            add(OMNIBUS, asset, -units)
+    for _, debt in books.rows(Obligation):
+        add(debt.customer or debt.creditor, debt.asset, debt.amount)
+        add(debt.debtor, debt.asset, -debt.amount)
+    for _, grant in books.rows(GrantRow):
+        add(grant.terms.holder, grant.terms.asset, grant.outstanding)
+        add(grant.terms.holder, grant.terms.money, -Fraction(grant.outstanding * grant.price, 10**6))
+    return found
+
+
+def votes(twin, ballot):
+    """Return the votes by (party, class), as the ledger shows them to each party."""
+    world, names, found = twin.world, _accounts(twin), {}
+    for party in names:
+        asked = twin.sent[ballot][0].id, party, b""
+        for line in unpack(
+            Ballots, view(world.version, world.place, key(SIGNER).public_key, "voting_rights", asked)
+        ).lines:
+            found[line.holder, line.omnibus, _NAMES[line.asset]] = line.available
+    summed = Counter()
+    for (holder, _, asset), available in found.items():
+        summed[names[holder], asset] += available / twin.factor(asset, ballot.record_day)
+    return summed
+
+
+def _rounding(deals):
+    """Return the most units that rounding can move: one for each position and ratio, times all later ratios."""
+    reorganisations = [deal for deal in deals if isinstance(deal, Reorganisation)]
+    ratios = [ratio for deal in reorganisations for asset, ratio, _ in deal.outturns if not asset.endswith("cash")]
+    is_pro_rata = any(deal.lots for deal in reorganisations)
+    if not is_pro_rata and not any(map(is_odd, ratios)):
+        return 0
+    return (len(deals) + len(PARTIES)) * prod(max(1, Fraction(each)) for each in ratios)
+
+
+def _interest(deals, party):
+    """Return a bound on a party's repo interest and penalties: a basis point a day, until the wind-down is over."""
+    charged = (deal for deal in deals if isinstance(deal, Repo) or (isinstance(deal, Trade) and deal.market == "GROSS"))
+    return sum(deal.cash * (WIND_DOWN_DAY + 1 - day_of(deal.at)) // 10_000 for deal in charged if party in deal.parties)
+
+
+def unconcluded(disturbance, deals, late):
+    """Return the deals that the disturbance has legitimately kept from being concluded as in the calm twin."""
+    if isinstance(disturbance, Split):
+        kinds = RestingOrder, Offering
+        deals = [deal for deal in deals if deal.asset == disturbance.asset]
+    else:
+        kinds = (Auction, Offering) if disturbance.is_delay else ()
+    return [deal for deal in deals if isinstance(deal, kinds) and any(deal in each for each in late.values())]
+
+
+def _pooled(found, deliveries):
+    """Add up the votes of the parties that late deliveries connect."""
+    groups = []
+    for deal in deliveries:
+        met = [group for group in groups if group & {*deal.parties}]
+        groups = [group for group in groups if group not in met] + [{*deal.parties}.union(*met)]
+    pooled = Counter()
+    for (party, asset), units in found.items():
+        group = next((group for group in groups if party in group), {party})
+        pooled[" + ".join(sorted(group)), asset] += units
+    return pooled
+
+
+def compare(calm, disturbed, late, used):
+    """Yield each difference that is not legitimate, and add the legitimate ones to ``used``.
+
+    ``late`` has, for each day, the deals that were at different stages in the twins when the day ended.
+    """
+    deals, disturbance = list(calm.sent), disturbed.disturbance
+    rounding = _rounding(deals) * (10 if isinstance(disturbance, Split) else 1)
+
+    def unequal(expected, found, subject):
+        for item in sorted({*expected, *found}):
+            if not (gap := abs(found[item] - expected[item])):
+                continue
+            party, asset, *kind = item
+            allowed = rounding * (2 * PRICE_FEN if asset == "cash" else 1)
+            if gap <= allowed:
+                used.add(Legitimate.ROUNDING)
+            elif asset == "cash" and not kind and disturbance.is_delay and gap <= allowed + _interest(deals, party):
+                used.add(Legitimate.INTEREST)
+            else:
+                change = int(found[item] - expected[item])
+                yield f"{party}: {change:+,} {' '.join((*kind, asset))}{subject}"
+
+    yield from unequal(values(calm), values(disturbed), "")
+    for ballot in (deal for deal in deals if isinstance(deal, Ballot)):
+        counts = votes(calm, ballot), votes(disturbed, ballot)
+        deliveries = [deal for deal in late.get(ballot.record_day, ()) if isinstance(deal, Delivery)]
+        if disturbance.is_delay and deliveries and counts[0] != counts[1]:
+            used.add(Legitimate.TITLE_VOTES)
+            counts = (_pooled(each, deliveries) for each in counts)
+        yield from unequal(*counts, f" votes on day {ballot.record_day}")

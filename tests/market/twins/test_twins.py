@@ -1,0 +1,79 @@
+"""The twin runs find the known faults of rules version 5, and their list of legitimate differences hides none."""
+
+import pytest
+
+from p2pledger.market import agenda
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from tests.market.twins import business, disturbances, events, pair
+from tests.market.twins.business import Auction, Repo, Trade
+from tests.market.twins.differences import Legitimate
+from tests.market.twins.disturbances import Outage
+from tests.market.twins.draw import draw
+from tests.market.twins.events import Ballot, Dividend, Reorganisation
+from tests.market.twins.market import when
+from tests.market.twins.pair import Scenario, play
+from tests.market.twins.shrink import shrink
+
+KNOWN_FAULTS = {
+    # The seed, and the disturbance and deals to which it shrinks. Search for new seeds if you change ``draw.py``.
+    "record dates out of order: income": (145, "Outage", ["Dividend", "Merger"]),
+    "record dates out of order: votes": (476, "Stop", ["Ballot", "Conversion"]),
+    "conversion lost to redemption": (96, "Stop", ["Call", "Conversion"]),
+    "amounts left in old units: market claim": (53, "Split", ["Dividend", "FailingTrade"]),
+    "amounts left in old units: call": (57, "Split", ["Call"]),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", KNOWN_FAULTS)
+def test_a_random_seed_finds_a_known_fault_of_version_5(fault):
+    seed, disturbance, features = KNOWN_FAULTS[fault]
+    scenario, findings = shrink(draw(seed), 5)
+    assert findings
+    assert type(scenario.disturbance).__name__ == disturbance
+    assert sorted(deal.feature for deal in scenario.deals) == features
+
+
+def test_a_printed_scenario_is_python():
+    names = {**vars(business), **vars(disturbances), **vars(events), **vars(pair)}
+    for seed in range(50):
+        scenario = draw(seed, upgrades=bool(seed % 2))
+        read = eval(repr(scenario), names)
+        assert (read.disturbance, {*read.deals}) == (scenario.disturbance, {*scenario.deals})
+        assert read.upgrade_at == scenario.upgrade_at
+
+
+OUTAGE = Outage(when(1, 12), when(3, 20))
+SALE = Trade(when(0, 9), "share", "alice", "bob", 1, lag=1, market="GROSS")
+DIVIDEND, BALLOT = Dividend(when(0, 8), "share", 2), Ballot(when(0, 8), "share", 2)
+NEEDS = {
+    Legitimate.INTEREST: (Trade(when(0, 9), "share", "dave", "bob", 1, market="GROSS"),),
+    Legitimate.ROUNDING: (SALE, Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),))),
+    Legitimate.UNCONCLUDED: (Auction(when(1, 9), "share", "alice", "bob", 1), DIVIDEND),
+    Legitimate.TITLE_VOTES: (SALE, BALLOT),
+}
+
+
+@pytest.mark.parametrize("difference", Legitimate)
+def test_each_legitimate_difference_occurs_and_is_counted(difference):
+    result = play(Scenario(OUTAGE, NEEDS[difference]), NEWEST_RULES)
+    assert result.findings == []
+    assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
+
+
+def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):
+    """The outage makes the sale settle after the record date, and an injected fault drops the buyer's claim."""
+    repo = Repo(when(0, 9), "bond", "alice", "bob", 5, 2)
+    odd = Reorganisation(when(0, 8), "successor", 2, "split", (("successor", "3/7", 1),))
+    scenario = Scenario(OUTAGE, (SALE, BALLOT, repo, odd, *NEEDS[Legitimate.UNCONCLUDED]))
+    assert play(scenario, NEWEST_RULES).findings == []
+    monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.PAY_CLAIMS: lambda *_: 1})
+    findings = play(scenario, NEWEST_RULES).findings
+    assert [each for each in findings if "invariant" not in each] == ["alice: +1,000,000 cash", "bob: -1,000,000 cash"]
+
+
+def test_a_pair_whose_disturbance_does_not_take_place_is_not_counted():
+    merger = Reorganisation(when(0, 8), "share", 3, "merger", (("successor", "1", 1),))
+    refused = disturbances.Split(when(0, 9), "share", 2, "2")
+    assert not play(Scenario(refused, (merger,)), NEWEST_RULES).is_compared
