@@ -185,8 +185,9 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
 
     count = in_runs(books, limit, in_core, in_python)
     if is_counting:
-        is_inside = row.cancels_last and not is_last_of_account(books, change.asset, after)
-        row = replace(needing(row, counted), merged=margin.merged * is_inside)  # The core's runs skip ``margin``.
+        # The core's runs pass ``margin`` by, and end with an account. Both paths must store the same row.
+        is_inside = margin.merged and not is_last_of_account(books, change.asset, after)
+        row = replace(needing(row, counted), merged=margin.merged if is_inside else 0)
     else:
         row = replace(row, positions=row.positions + count)
     cost = cost_of(place, count, READING_COST if is_counting else MOVING_COST)
