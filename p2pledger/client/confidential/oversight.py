@@ -87,7 +87,7 @@ def seizures(
         if left and entry.amount and entry.key is not None and (ticket is not None or not spared):
             if spared and line.frozen_by:
                 what = "the rest of a frozen note would go to its owner as free units"
-                hint = "Take whole notes, or release them first. An order over the party keeps the rest frozen"
+                hint = "Take whole notes, or release them first"
                 raise InvalidInput(what, where=f"note {line.id.hex()}", hint=hint, code="frozen_rest")
             proof = prove_amount(line.note, entry.amount, entry.key, line.keys)
             account, salt = (ticket.account, ticket.salt) if spared and ticket else (b"", b"")

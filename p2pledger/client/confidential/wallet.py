@@ -127,10 +127,13 @@ class Wallet:
     ``keypairs`` must satisfy the account's policy. Further unencrypted ones are tried as its former keys. ``once`` is
     the reference of a payment: repeating a call with it returns the first outcome. The methods raise KeeperDown,
     KeeperRefused, TimedOut, and InvalidInput ``insufficient_notes``, ``name_reused``, ``no_key`` or ``unknown_pool``.
+
+    A pool's account has no keys. Its ``keeper`` signs for the notes in which it holds its income.
     """
 
-    def __init__(self, client: Client, account: bytes, keypairs: Sequence[Keypair]) -> None:
+    def __init__(self, client: Client, account: bytes, keypairs: Sequence[Keypair], *, keeper: bytes = b"") -> None:
         self._client, self._account, self._keypairs = client, account, keypairs
+        self._signer = keeper or account
         self._network_id = client.genesis.network_id
         self._seeds: dict[bytes, bytes] = {}
 
@@ -221,15 +224,15 @@ class Wallet:
         for note, (contents, is_frozen) in notes.items():
             if contents.amount and not is_frozen:
                 opening = self._account, contents.ticket.salt, contents.amount, contents.blinder
-                operation = WithdrawNote(self._account, asset, note, *opening)
-                outcomes.append(await self._client.transact([operation], self._account, keys, timeout_s=timeout_s))
+                operation = WithdrawNote(self._signer, asset, note, *opening)
+                outcomes.append(await self._client.transact([operation], self._signer, keys, timeout_s=timeout_s))
         return outcomes
 
     # Keys and notes ---------------------------------------------------------------------------------------------------
 
     async def _keys(self, policies: Policies) -> list[Keypair]:
-        policy = await policies.of(self._account)
-        keys = signing_keys(policy, self._keypairs, self._account)
+        policy = await policies.of(self._signer)
+        keys = signing_keys(policy, self._keypairs, self._signer)
         new = [keypair for keypair in self._keypairs if keypair.public_key not in self._seeds]
         self._seeds |= local_seeds(policy, new, self._network_id)
         return keys
@@ -296,7 +299,7 @@ class Wallet:
     ) -> AsyncIterator[_Attempt]:
         _, pools = await all_pools(self._client)
         keepers = [each.keeper for each in pools.values() if each.asset in (asset, *terms)]
-        pool, policies = pool_of(pools, asset), Policies(self._client, self._account, *keepers)
+        pool, policies = pool_of(pools, asset), Policies(self._client, self._signer, *keepers)
         keys = await self._keys(policies)
         markers = {key: _marker(seed, asset, once, terms) for key, seed in self._seeds.items()}
         marker = markers.pop(keys[0].public_key)

@@ -12,7 +12,7 @@ An account has the flag INDEBTED while it has a ``Payable`` row. Its other asset
 
 from __future__ import annotations
 
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
@@ -26,6 +26,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import since
 
 DOMAIN: Final = 132
 """Separates the identifiers of debts from those of other objects: the code of an operation that creates none."""
@@ -38,7 +39,8 @@ class Collection(PartRow):
     ``due_ms`` is the time of its task. ``rounds`` counts the passes over the queue since it was last woken, and
     ``after`` is the last key that an unfinished pass has read. ``income`` is the sum of its debts with the cause
     INCOME. ``distribution`` has the money, the total and the served part of their pro-rata payment in this pass. The
-    next one that pays only a part waits until ``share_from_ms``. Sums are big-endian.
+    next one that pays only a part waits until ``share_from_ms``. Sums are big-endian. ``held`` counts its
+    obligations with the cause HELD, which need no free units.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -54,6 +56,7 @@ class Collection(PartRow):
     income: bytes = b""
     distribution: tuple[bytes, ...] = ()
     share_from_ms: int = 0
+    held: Annotated[int, since(6)] = 0
 
 
 @dataclass(frozen=True, slots=True)

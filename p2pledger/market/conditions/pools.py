@@ -18,7 +18,14 @@ from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.confidential import EnterPool, pool_account, pooled_asset
+from p2pledger.primitives.market.confidential import (
+    EnterPool,
+    PayPoolIncome,
+    WithdrawNote,
+    collected_id,
+    pool_account,
+    pooled_asset,
+)
 from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -26,6 +33,8 @@ from p2pledger.primitives.responses.confidential import PoolKeys
 
 ZERO: Final = bytes(32)
 """The scalar 0, and the identity point."""
+_RECORDED: Final = frozenset(each.code for each in (EnterPool, WithdrawNote, PayPoolIncome, PayObligation))
+"""The operations whose rules record why units enter a pool's account."""
 
 
 class PoolStatus(IntEnum):
@@ -66,7 +75,8 @@ class Pool(PartRow):
 class Income(PartRow):
     """Under a pool's asset and a corporate action, until all that the pool has received from it is distributed.
 
-    The arrears of a redemption stand under the issuer's obligation, apart from the money of redeemed notes.
+    The arrears of a redemption stand under the issuer's obligation, apart from the money of redeemed notes. Income
+    that the keeper is distributing stands under ``collected_id``.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -157,6 +167,11 @@ def add_income(
         books.put(Income, key, replace(row, received=min(row.received + amount, U64_MAX), left=row.left + amount))
 
 
+def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes, amount: int) -> None:
+    """Add to the income whose shares only the keeper knows. It is still in the pool's account."""
+    add_income(books, place, asset, collected_id(money), money, amount, 0)
+
+
 class PoolGuard:
     """Keeps units out of a pool's account unless they back notes or are its income. Nobody could take them out again.
 
@@ -171,8 +186,7 @@ class PoolGuard:
         pass
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
-        is_entry = movement.operation == EnterPool.code
-        if not (is_entry or movement.is_owed or movement.operation == PayObligation.code):
+        if not (movement.is_owed or movement.operation in _RECORDED):
             require_no_pool_account(books, movement.target or b"")
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:

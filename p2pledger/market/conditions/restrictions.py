@@ -15,6 +15,9 @@ may not deliver, and defaults.
 The company counts as the founders' tool. They could give it their shares and have it deliver them, or issue new ones
 to a nominee. The terms therefore limit its deliveries, and a repurchase does not raise that limit. Units count against
 it as soon as they are encumbered.
+
+A program cannot offer a sale, so it could not pass on shares that it holds for others. Restrictions begin only while no
+program has any, and the company delivers none to a program of another party.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -220,6 +224,10 @@ class RestrictionGuard:
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
         if movement.cause is Cause.ARRIVAL:
             raise restricted(movement.asset, "no other register")
+        if movement.target is not None and is_segregated(books, place, movement.target):
+            giver = movement.source or require_asset(books, movement.asset).issuer
+            if not same_party(books, giver, movement.target):
+                raise restricted(movement.asset, "no program of another party")
         if movement.source is None:
             row = require_restriction(books, movement.asset)
             is_exercise = movement.operation == ExerciseOptions.code

@@ -50,6 +50,11 @@ def pooled_asset(account: bytes) -> bytes | None:
     return account[16:] if account.startswith(_POOL_PREFIX) else None
 
 
+def collected_id(money: bytes) -> bytes:
+    """Return the identifier that stands in for a corporate action in a pool's collected income of one money."""
+    return money + bytes(16)
+
+
 def ticket_hash(account: bytes, key: bytes, salt: bytes) -> bytes:
     """Return the hash that ties a note's one-time key to its owner's account. The secret ``salt`` has 32 bytes."""
     return tagged_hash(TICKET_TAG, account + key + salt)
@@ -176,7 +181,7 @@ class EnterPool(Operation):
     work = Work(4_000)
 
     source: Account
-    """The account that the units leave."""
+    """The account that the units leave. For collected income, another pool's account, whose keeper then signs."""
     asset: AssetName
     amount: Amount
     leg: NoteLeg
@@ -234,7 +239,7 @@ class WithdrawNote(Operation):
     refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
 
     by: Account
-    """The owner's account. Once the pool is closing, also its keeper or regulator."""
+    """The owner's account; for another pool, its keeper. Once the pool is closing, also its keeper or regulator."""
     asset: AssetName
     note: Reference
     """The note's identifier."""
@@ -337,7 +342,8 @@ class SeizeNote(Operation):
 class PayPoolIncome(Operation):
     """Passes on money that a pool has received for its holders. Signed by ``by``.
 
-    To pay in notes, the keeper names its own account, and enters the money's pool in the same transaction.
+    From rules version 6 on, the target may be the pool's own account. That *collects* the income, which can then enter
+    the money's pool without passing through the keeper's account.
     """
 
     code: ClassVar[int] = 250
@@ -350,7 +356,8 @@ class PayPoolIncome(Operation):
     asset: AssetName
     """The asset of the pool that has received the income."""
     action: Reference
-    """The corporate action that paid it; for arrears of a redemption, the issuer's obligation."""
+    """The corporate action that paid it; for arrears of a redemption, the issuer's obligation; for collected income,
+    the identifier that the view ``pool`` shows."""
     money: AssetName
     """The asset in which it was paid."""
     amount: Amount

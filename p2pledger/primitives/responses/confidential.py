@@ -22,7 +22,8 @@ class PoolIncomeLine:
     """Money that a pool has ``received`` from a corporate action, of which ``left`` is not distributed yet.
 
     It belongs to the owners of the notes that existed at ``record_ms``; of a redemption, to those of the redeemed
-    notes. From ``overdue_ms`` on, the regulator may distribute it too.
+    notes. From ``overdue_ms`` on, the regulator may distribute it too. Income that the keeper has collected, and is
+    distributing, has one line for each money, whose ``action`` is that money's identifier and 16 zeros.
     """
 
     action: bytes

@@ -67,3 +67,11 @@ class RscoinEntries:
     """Consecutive entries. The page after the last one is empty."""
 
     lines: tuple[RscoinEntry, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RscoinRedemption:
+    """The ``reason`` and ``rule`` by which an account cannot receive the money now. Both are empty if it can."""
+
+    reason: str
+    rule: str

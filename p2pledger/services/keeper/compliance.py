@@ -24,9 +24,11 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.orders import OrderRow, name_of
 from p2pledger.market.conditions.parties import holder_of, party_of
+from p2pledger.market.conditions.pools import keeper_of
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
@@ -104,14 +106,21 @@ class Payment:
     remaining: int
 
 
+def signer_of(books: Books, account: bytes) -> bytes:
+    """Return the account whose keys act for an owner of notes: the owner, or the keeper of a pool's account."""
+    asset = pooled_asset(account)
+    return keeper_of(books, asset) if asset and books.account(account) else account
+
+
 def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None:
     """Raise Refused with the reason that a public transfer would get."""
     asset, sender, receiver = payment.asset, payment.sender, payment.receiver
     require_unheld(books, place, asset, sender, payment.remaining)
     if receiver != sender:
-        require_unexpelled(books, [sender, receiver])
+        signer = signer_of(books, sender)
+        require_unexpelled(books, [signer, receiver])
         require_no_program(books, receiver)
-        permissions.require(books, place, sender, Transfer.code, asset=asset, amount=payment.amount)
+        permissions.require(books, place, signer, Transfer.code, asset=asset, amount=payment.amount)
         if holder_of(books, receiver) != holder_of(books, sender):
             claims.judge(books, place, asset, holder_of(books, receiver))
 

@@ -1,25 +1,33 @@
 """Distributes the coupons and redemptions that a pool has received in public.
 
-1. The keeper *collects* the money into its own account. That transaction's salt carries the record time, and
-   whether the money has an open pool.
+1. The keeper *collects* the money, which stays in the pool's account. That transaction's salt carries the record time,
+   and whether the money has an open pool.
 2. The register finds the collection in the blocks, and shares it by the notes of that time, rounding down. A redemption
    is shared by the notes that were redeemed since the collection before.
-3. The keeper's own wallet enters the money's pool with the total, and pays each holder. Money without an open pool is
-   paid in public. A holder without tickets is paid once it has lodged some, or in public once that pool closes.
+3. The pool's account enters the money's pool with the total, and pays each holder. Money without an open pool is
+   paid in public. A holder without tickets is paid once it has lodged some, or in public once that pool closes. The
+   share of a note that the keeper cannot read is paid in public once its owner has withdrawn it.
 4. The rest of the rounding goes to the issuer.
 
 The blocks show which steps are done: a public payment by its salt, and one in notes by the ticket of its change. Both
-derive from the collection, so a crash or the loss of the store repeats none of them.
+derive from the collection, so a crash or the loss of the store repeats none of them. Each income and each collection
+fails and is retried on its own.
+
+Under rules version 5 the money must pass through the keeper's own account. It is left in the pool while a debt or a
+regulatory order could take it there.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final
+from typing import Final, NamedTuple
+
+import trio
 
 from p2pledger.client.api.client import Refused as LedgerRefused
 from p2pledger.client.api.client import TimedOut
@@ -27,17 +35,29 @@ from p2pledger.client.confidential import group
 from p2pledger.client.confidential.notes import Contents
 from p2pledger.client.confidential.wallet import Wallet, change_ticket
 from p2pledger.engine.ledger.rule import Refused, require_asset
+from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.transactions import Operation, Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.market.confidential import MAX_NAMED_NOTES, PayPoolIncome, RedeemNotes
+from p2pledger.primitives.market.confidential import (
+    MAX_NAMED_NOTES,
+    PayPoolIncome,
+    RedeemNotes,
+    collected_id,
+    pool_account,
+    pooled_asset,
+)
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.confidential import PoolLine
 from p2pledger.services.keeper.compliance import require_unheld
-from p2pledger.services.keeper.register import IN_NOTES, IN_PUBLIC
+from p2pledger.services.keeper.register import IN_NOTES, IN_PUBLIC, PASSED_ON, paid_by_hand
 from p2pledger.services.keeper.signing import Keeper
 
 _LOG: Final = logging.getLogger("p2pledger.keeper")
+_FIRST_RETRY_S: Final = 2.0
+_MAX_RETRY_S: Final = 120.0
+"""The longest pause after a failure. A refused transaction costs its fee too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,55 +69,102 @@ class _Collection:
     record_ms: int
     """0 for a redemption."""
     in_notes: bool
+    payer: bytes
+    """The account that has the money: the pool's, or the keeper's if it was collected under rules version 5."""
 
-    def salt(self, account: bytes = b"") -> bytes:
-        return sha256(self.id + account).digest()[:16]
+    def salt(self, claimant: bytes = b"") -> bytes:
+        return ((PASSED_ON if pooled_asset(self.payer) else b"") + sha256(self.id + claimant).digest())[:16]
 
     def reference(self, account: bytes = b"") -> str:
         return f"income {(self.id + account).hex()}"
 
 
+class _Claimant(NamedTuple):
+    """An account with the notes that the keeper can read, or with one other ``note`` that was opened in public."""
+
+    account: bytes
+    note: bytes = b""
+
+
 class Distributor:
     def __init__(self, keeper: Keeper) -> None:
         self._keeper, self._db = keeper, keeper.register.db
-        self._wallet = Wallet(keeper.client, keeper.account, keeper.keypairs)
+        self._retries: dict[bytes, tuple[float, float]] = {}
+        """For each step that has failed: the time of its next attempt, and the pause before it."""
 
-    async def run_once(self) -> bool:
-        """Do what can be done now. Return whether something failed, and has to be tried later."""
+    async def run_once(self) -> None:
+        """Do what can be done now."""
         if self._db.execute("SELECT 1 FROM outbox WHERE id NOT IN (SELECT id FROM attempts)").fetchone():
-            return False  # A payment from before a restart is still undecided.
-        steps = [partial(self._collect, asset) for asset in self._keeper.register.pools]
-        results = [await self._tried(step, step.args[0]) for step in steps]
-        query = "SELECT id, asset, money, amount, record_ms, in_notes FROM collections ORDER BY height"
-        for identifier, asset, money, amount, record_ms, in_notes in self._db.execute(query).fetchall():
-            collection = _Collection(identifier, asset, money, int.from_bytes(amount, "big"), record_ms, bool(in_notes))
-            results.append(await self._tried(partial(self._distribute, collection), asset))
-        return not all(results)
+            return  # A payment from before a restart is still undecided.
+        for asset, pool in list(self._keeper.register.pools.items()):
+            if pool.redemption and pool.units:
+                await self._try(asset, b"", partial(self._redeem, asset))
+            for line in pool.income:
+                if line.action != collected_id(line.money):
+                    await self._try(asset, line.action, partial(self._collect, asset, line.action))
+        query = (
+            "SELECT id, asset, money, amount, record_ms, in_notes, id IN segregated FROM collections ORDER BY height"
+        )
+        for identifier, asset, money, amount, record_ms, in_notes, is_segregated in self._db.execute(query).fetchall():
+            payer = pool_account(asset) if is_segregated else self._keeper.account
+            terms = int.from_bytes(amount, "big"), record_ms, bool(in_notes), payer
+            await self._try(asset, identifier, partial(self._distribute, _Collection(identifier, asset, money, *terms)))
 
-    async def _tried(self, step: partial[Any], asset: bytes) -> bool:
+    async def _try(self, asset: bytes, subject: bytes, step: Callable[[], Awaitable[None]]) -> None:
+        """Run a step unless it is pausing. Each failure doubles its pause, and delays no other step."""
+        retry_at, pause_s = self._retries.get(asset + subject, (0.0, 0.0))
+        if pause_s and trio.current_time() < retry_at:
+            return
         try:
             await step()
         except P2PLedgerError as error:
             _LOG.warning("the income of %s waits: %s", asset_text(asset), error)
-            return False
-        return True
+            pause_s = min(max(2 * pause_s, _FIRST_RETRY_S), _MAX_RETRY_S)
+            self._retries[asset + subject] = trio.current_time() + pause_s, pause_s
+        else:
+            self._retries.pop(asset + subject, None)
 
-    async def _collect(self, asset: bytes) -> None:
+    async def _collect(self, asset: bytes, action: bytes) -> None:
         keeper = self._keeper
-        if keeper.pool(asset).redemption:
-            await self._redeem(keeper.pool(asset))
-        for line in keeper.pool(asset).income:
+        async with keeper.current():
+            line = next((each for each in keeper.pool(asset).income if each.action == action), None)
+            if line is None:
+                return
             record_ms = 0 if line.is_redemption else line.record_ms
-            if not self._units(asset, record_ms, b"") or line.left != line.received:
-                raise _by_hand("the notes are unknown, or a part has been paid by hand")
-            gap = "SELECT 1 FROM gaps WHERE asset = ? AND to_ms >= ?"
-            if line.is_redemption and self._db.execute(gap, [asset, line.overdue_ms - OVERDUE_MS]).fetchone():
-                raise _by_hand("the register may lack some of the redeemed notes")
-            operation = PayPoolIncome(keeper.account, asset, line.action, line.money, line.left, keeper.account)
-            way = IN_NOTES if self._has_open_pool(line.money) else IN_PUBLIC
-            (await keeper.transact([operation], way + record_ms.to_bytes(8, "big"))).check()
+            units, hidden = self._units(asset, record_ms, b"")
+        payer = await self._safe_account(asset, line.money)
+        if not units or (hidden and payer == keeper.account):
+            raise _by_hand("the notes are unknown")
+        if line.left != line.received:
+            raise _by_hand("a part has been paid by hand")
+        gap = "SELECT 1 FROM gaps WHERE asset = ? AND to_ms >= ?"
+        if line.is_redemption and self._db.execute(gap, [asset, line.overdue_ms - OVERDUE_MS]).fetchone():
+            raise _by_hand("the register may lack some of the redeemed notes")
+        operation = PayPoolIncome(keeper.account, asset, action, line.money, line.left, payer)
+        way = IN_NOTES if self._has_open_pool(line.money) else IN_PUBLIC
+        (await keeper.transact([operation], way + record_ms.to_bytes(8, "big"))).check()
 
-    async def _redeem(self, pool: PoolLine) -> None:
+    async def _safe_account(self, asset: bytes, money: bytes) -> bytes:
+        """Return the account into which a pool's income is collected. Raises InvalidInput if it could be lost there."""
+        keeper = self._keeper
+        header = Block.decode((await keeper.client.block(keeper.register.height)).block).header
+        if Gate.SEGREGATED_ASSETS.applies(header.protocol_version):
+            return pool_account(asset)
+        await self._require_unclaimed(money)
+        return keeper.account
+
+    async def _require_unclaimed(self, money: bytes) -> None:
+        account = self._keeper.account
+        if await self._keeper.read(lambda books, _: is_concerned(books, account_flags(books, account), money, account)):
+            what = f"the keeper's own debts or a regulatory order could take the {asset_text(money)}"
+            raise InvalidInput(what, hint="Pay each holder with: p2pledger confidential raw pay-income")
+
+    async def _redeem(self, asset: bytes) -> None:
+        async with self._keeper.current():
+            pool = self._keeper.pool(asset)
+            self._keeper.register.hidden_units(asset)  # The ledger deletes empty notes with the pool's last unit.
+        if self._keeper.register.unspent(asset):
+            await self._safe_account(asset, pool.money)  # Until then, the owners can withdraw the money themselves.
         notes: list[tuple[bytes, Contents]] = []
         for note, contents, is_frozen in self._keeper.register.unspent(pool.asset):
             try:
@@ -113,60 +180,85 @@ class Distributor:
             operation = RedeemNotes(pool.asset, tuple(note for note, _ in part), total, blinder)
             (await self._keeper.transact([operation])).check()
 
-    def _units(self, asset: bytes, record_ms: int, collection: bytes) -> Counter[bytes]:
-        """Return each account's units at a record time, or in a redemption. Raises InvalidInput if one is unknown."""
-        query = "SELECT account, amount FROM notes WHERE asset = ?1 AND "
+    def _units(self, asset: bytes, record_ms: int, collection: bytes) -> tuple[Counter[_Claimant], int]:
+        """Return the units of each claimant at a record time or in a redemption, and the units of unknown owners.
+
+        Raises InvalidInput if not even their total is known. The caller holds the register.
+        """
+        query, hidden = "SELECT id, account, amount, contents IS NULL, spent_ms FROM notes WHERE asset = ?1 AND ", 0
         if record_ms:
             query += "made_ms < ?2 AND (spent_ms IS NULL OR spent_ms >= ?2)"
             gap = "SELECT 1 FROM gaps WHERE asset = ?1 AND from_ms < ?2 AND ?2 <= to_ms"
             if self._db.execute(gap, [asset, record_ms]).fetchone():
                 raise _by_hand("the register has a gap at the record date")
+            hidden = self._keeper.register.hidden_units(asset)
+            later = "SELECT 1 FROM notes WHERE asset = ? AND spent_ms IS NULL AND amount IS NULL AND made_ms >= ?"
+            if self._db.execute(later, [asset, record_ms]).fetchone():
+                raise _by_hand("a note from after the record date is sealed to a key that is not here")
         else:
             query += "redeemed_in = ?2"
-        units = Counter[bytes]()
-        for account, amount in self._db.execute(query, [asset, record_ms or collection]):
-            if account is None:
-                raise _by_hand("a note is sealed to a key that is not here")
-            units[account] += int.from_bytes(amount, "big")
-        return +units
+        units = Counter[_Claimant]()
+        for note, account, amount, is_sealed, spent_ms in self._db.execute(query, [asset, record_ms or collection]):
+            if account is not None:
+                units[_Claimant(account, note if is_sealed else b"")] += int.from_bytes(amount, "big")
+            elif amount is not None:
+                hidden += int.from_bytes(amount, "big")
+            elif spent_ms is not None:
+                raise _by_hand("a spent note is sealed to a key that is not here")
+        return +units, hidden
 
     async def _distribute(self, collection: _Collection) -> None:
         if not self._has_sent(collection.salt()):
             await self._pay_all(collection)
         with self._db:
             self._db.execute("DELETE FROM collections WHERE id = ?", [collection.id])
+            self._db.execute("DELETE FROM segregated WHERE collection = ?", [collection.id])
             self._db.execute("DELETE FROM money_tickets WHERE money NOT IN (SELECT money FROM collections)")
 
     async def _pay_all(self, collection: _Collection) -> None:
         keeper, money = self._keeper, collection.money
-        units = self._units(collection.asset, collection.record_ms, collection.id)
-        shares = +Counter({account: collection.amount * held // units.total() for account, held in units.items()})
-        rest = collection.amount - shares.total()
-        shares.pop(keeper.account, None)
         async with keeper.current():
+            units, hidden = self._units(collection.asset, collection.record_ms, collection.id)
+            total = units.total() + hidden
+            shares = +Counter({each: collection.amount * held // total for each, held in units.items()})
+            rest = collection.amount - shares.total()
+            owed = {each: share for each, share in shares.items() if each.account != collection.payer}
+            # The keeper lodges no tickets, a pool receives no notes, and an opened note is public already.
+            secret = Counter({each: share for each, share in owed.items() if not self._is_public(each)})
             in_notes = collection.in_notes and self._has_open_pool(money)
-            unpaid = [item for item in shares.items() if not self._is_paid(collection, *item)]
-        unpaid.sort(key=lambda item: group.derive(keeper.register.seeds[0], b"order", collection.id + item[0]))
-        if unpaid and in_notes and not self._is_paid(collection, b"", shares.total()):
-            (await self._wallet.enter(money, shares.total(), once=collection.reference())).check()
-        elif unpaid and collection.in_notes and not in_notes:
-            for outcome in await self._wallet.withdraw(money):
+            unpaid = [each for each, share in owed.items() if not self._is_paid(collection, each, share)]
+            has_entered = self._is_paid(collection, _Claimant(b""), secret.total())
+        unpaid.sort(key=lambda each: group.derive(keeper.register.seeds[0], b"order", collection.id + b"".join(each)))
+        wallet = Wallet(keeper.client, collection.payer, keeper.keypairs, keeper=keeper.account)
+        if in_notes and not has_entered and secret.keys() & unpaid:
+            (await wallet.enter(money, secret.total(), once=collection.reference())).check()
+        elif collection.in_notes and not in_notes and unpaid:
+            if collection.payer == keeper.account:
+                await self._require_unclaimed(money)
+            for outcome in await wallet.withdraw(money):
                 outcome.check()
         failures: list[str] = []
-        for account, share in unpaid:
+        for claimant in unpaid:
+            account, share = claimant.account, owed[claimant]
             try:
-                if in_notes:
-                    (await self._wallet.transfer(account, money, share, once=collection.reference(account))).check()
+                if in_notes and claimant in secret:
+                    (await wallet.transfer(account, money, share, once=collection.reference(account))).check()
                 else:
-                    await self._send(account, money, share, collection.salt(account))
+                    await self._send(collection, account, share, collection.salt(b"".join(claimant)))
             except (InvalidInput, LedgerRefused, TimedOut) as error:  # One holder must not delay the others.
                 failures.append(f"account {account.hex()[:16]}: {error}")
         if failures:
-            raise InvalidInput(f"{len(failures)} of {len(shares)} holders are not paid yet", why=failures[0])
+            raise InvalidInput(f"{len(failures)} of {len(owed)} holders are not paid yet", why=failures[0])
+        if hidden:
+            what = "the owners of notes that the keeper cannot read are not paid yet"
+            raise InvalidInput(what, hint="Each is paid after: p2pledger confidential withdraw")
         issuer = await keeper.read(lambda books, _: require_asset(books, collection.asset).issuer)
-        if rest and issuer != keeper.account:
-            await self._send(issuer, money, rest, collection.salt())
-        _LOG.info("the income of %s is paid to %d holders", asset_text(collection.asset), len(shares))
+        if rest and issuer != collection.payer and not self._has_sent(paid_by_hand(collection.id, issuer)):
+            await self._send(collection, issuer, rest, collection.salt())
+        _LOG.info("the income of %s is paid to %d holders", asset_text(collection.asset), len(owed))
+
+    def _is_public(self, claimant: _Claimant) -> bool:
+        return bool(claimant.note or claimant.account == self._keeper.account or pooled_asset(claimant.account))
 
     def _has_open_pool(self, money: bytes) -> bool:
         pool = self._keeper.register.all_pools.get(money)
@@ -175,15 +267,21 @@ class Distributor:
     def _has_sent(self, salt: bytes) -> bool:
         return self._db.execute("SELECT 1 FROM own_salts WHERE salt = ?", [salt]).fetchone() is not None
 
-    def _is_paid(self, collection: _Collection, account: bytes, amount: int) -> bool:
-        """Return whether the blocks show a holder's payment, or without ``account`` the entry of the total."""
-        keeper, query = self._keeper, "SELECT 1 FROM money_tickets WHERE digest = ?"
-        payment = keeper.account, account, collection.money, amount, collection.reference(account)
-        tickets = (change_ticket(seed, *payment) for seed in keeper.register.seeds if collection.in_notes)
-        return self._has_sent(collection.salt(account)) or any(self._db.execute(query, [t]).fetchone() for t in tickets)
+    def _is_paid(self, collection: _Collection, claimant: _Claimant, amount: int) -> bool:
+        """Return whether the blocks show a claimant's payment, or without an account the entry of the total."""
+        account, query = claimant.account, "SELECT 1 FROM money_tickets WHERE digest = ?"
+        if self._has_sent(collection.salt(b"".join(claimant))) or self._has_sent(paid_by_hand(collection.id, account)):
+            return True
+        payment = collection.payer, account, collection.money, amount, collection.reference(account)
+        seeds = self._keeper.register.seeds if collection.in_notes and not claimant.note else ()
+        return any(self._db.execute(query, [change_ticket(seed, *payment)]).fetchone() for seed in seeds)
 
-    async def _send(self, target: bytes, money: bytes, amount: int, salt: bytes) -> None:
-        (await self._keeper.transact([Transfer(self._keeper.account, target, money, amount)], salt)).check()
+    async def _send(self, collection: _Collection, target: bytes, amount: int, salt: bytes) -> None:
+        account, money = self._keeper.account, collection.money
+        operation: Operation = Transfer(account, target, money, amount)
+        if collection.payer != account:
+            operation = PayPoolIncome(account, collection.asset, collected_id(money), money, amount, target)
+        (await self._keeper.transact([operation], salt)).check()
         with self._db:  # The register may follow a node that lacks this block yet.
             self._db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [salt])
 

@@ -5,6 +5,9 @@ key. Blocks may be pruned, and a posted draft may spend a note unseen. The numbe
 with the ledger's, and a difference is repaired from the list of notes. Such a repair leaves a *gap*: a period for which
 the register cannot say who held what.
 
+A successor cannot read the notes of its predecessor. The register learns such a note when it is withdrawn or seized,
+and until then knows only the sum of all of them.
+
 Only lodged tickets and undecided attempts are not on the ledger. Wallets lodge new tickets at their next contact.
 """
 
@@ -14,6 +17,7 @@ import logging
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, aclosing, contextmanager
+from hashlib import sha256
 from math import inf
 from pathlib import Path
 from typing import Final
@@ -36,14 +40,16 @@ from p2pledger.primitives.market.confidential import (
     ReleaseNotes,
     SeizeNote,
     WithdrawNote,
+    collected_id,
     note_id,
+    pool_account,
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
 
 _LOG: Final = logging.getLogger("p2pledger.keeper")
 FILE: Final = "keeper.sqlite"
-_FORMAT: Final = 1
+_FORMAT: Final = 2
 _REFRESH_MS: Final = 30_000
 """The age at which frozen notes are listed again: freezes expire, and a posted draft may lift one."""
 _PAUSE_MS: Final = 2_000
@@ -60,6 +66,7 @@ CREATE INDEX IF NOT EXISTS by_ticket ON notes (ticket);
 CREATE TABLE IF NOT EXISTS gaps (asset BLOB, from_ms INTEGER, to_ms INTEGER);
 CREATE TABLE IF NOT EXISTS collections (
     id BLOB PRIMARY KEY, asset BLOB, money BLOB, amount BLOB, record_ms INTEGER, in_notes INTEGER, height INTEGER);
+CREATE TABLE IF NOT EXISTS segregated (collection BLOB PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS own_salts (salt BLOB PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS money_tickets (digest BLOB PRIMARY KEY, money BLOB);
 CREATE TABLE IF NOT EXISTS tickets (
@@ -74,6 +81,13 @@ COMMIT;
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
 """Begin the salt of a transaction that collects income, and say how it is passed on. The record time follows."""
+PASSED_ON: Final = b"p2pl"
+"""Begins the salt of the service's payments from a pool's collected income. Any other was made by hand."""
+
+
+def paid_by_hand(collection: bytes, account: bytes) -> bytes:
+    """Return the entry of ``own_salts`` that shows a payment by hand to an account while a collection was open."""
+    return sha256(collection + account).digest()
 
 
 def stored(amount: int) -> bytes:
@@ -116,6 +130,7 @@ class Register:
         self.height, self.time_ms = db.execute("SELECT height, time_ms FROM progress").fetchone()
         self.all_pools: dict[bytes, PoolLine] = {}
         self.pools: dict[bytes, PoolLine] = {}
+        self._pools_height = -1
         self._viewing_keys: dict[tuple[bytes, bytes], ViewingKey | None] = {}
         self._listed_ms: dict[bytes, int] = {}
         """When each pool's notes were last listed. A pool that is missing here is listed next."""
@@ -136,6 +151,22 @@ class Register:
         rows = self.db.execute(f"{query} {'=' if account else 'IS NOT'} ? ORDER BY amount", [asset, account])
         return [(note, Contents.decode(contents), bool(is_frozen)) for note, contents, is_frozen in rows]
 
+    def hidden_units(self, asset: bytes) -> int:
+        """Return the sum of the unspent notes that the keeper cannot read. If it is 0, record that each is empty."""
+        unspent = "asset = ? AND spent_ms IS NULL AND amount"
+        if not self.db.execute(f"SELECT 1 FROM notes WHERE {unspent} IS NULL", [asset]).fetchone():
+            return 0
+        if self.height != self._pools_height or asset not in self.pools:
+            raise P2PLedgerError("the register is catching up", code="node_behind")
+        amounts = self.db.execute(f"SELECT amount FROM notes WHERE {unspent} IS NOT NULL", [asset])
+        hidden = self.pools[asset].units - sum(int.from_bytes(amount, "big") for (amount,) in amounts)
+        if hidden < 0:
+            raise P2PLedgerError("the register has more units than the pool", code="node_behind")
+        if not hidden:
+            with self.db:
+                self.db.execute(f"UPDATE notes SET amount = ? WHERE {unspent} IS NULL", [stored(0), asset])
+        return hidden
+
     async def follow(self, now_ms: int) -> None:
         """Catch up with the node's final state."""
         checked_ms = self.time_ms
@@ -146,6 +177,7 @@ class Register:
             raise P2PLedgerError(what, hint=hint, code="node_behind")
         pools = {asset: pool for asset, pool in listed.items() if pool.keeper == self._account}
         self.all_pools, self.pools, is_behind = listed, pools, height != self.height
+        self._pools_height = -1
         await self._read_blocks(height)
         for asset, pool in pools.items():
             is_listed = now_ms - self._listed_ms.get(asset, -inf) < self._pause_ms.get(asset, inf)
@@ -153,6 +185,7 @@ class Register:
             if not is_listed or (is_behind and self.db.execute(query, [asset]).fetchone()[0] != pool.notes):
                 await self._compare(asset, checked_ms)
                 self._listed_ms[asset] = now_ms
+        self._pools_height = height
 
     def _save(self, height: int, time_ms: int) -> None:
         self.height, self.time_ms = height, time_ms
@@ -214,7 +247,8 @@ class Register:
 
     def _apply(self, transaction: Transaction, code: int, height: int, time_ms: int) -> None:
         identifier, number, is_own = transaction.id, 0, transaction.fee_payer == self._account
-        if is_own and not any(isinstance(each, CONFIDENTIAL_OPERATIONS) for each in transaction.operations):
+        is_public = not any(isinstance(each, CONFIDENTIAL_OPERATIONS) for each in transaction.operations)
+        if is_own and (is_public or isinstance(transaction.operations[0], PayPoolIncome)):
             if code == Reason.OK:  # Anybody can name the keeper in an unauthorised one.
                 self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [transaction.salt])
         for operation in transaction.operations:
@@ -238,17 +272,30 @@ class Register:
                     self._add(asset, note_id(identifier, at), note, operation.leg.keeper_key, *made)
             elif isinstance(operation, WithdrawNote | SeizeNote):
                 self._spend(asset, [operation.note], time_ms)
+                opened = operation.account or None, stored(operation.amount), operation.note
+                self.db.execute("UPDATE notes SET account = ?, amount = ? WHERE id = ? AND contents IS NULL", opened)
             elif isinstance(operation, RedeemNotes):
                 self._spend(asset, operation.notes, time_ms)
                 self.db.executemany("UPDATE notes SET redeemed_in = x'' WHERE id = ?", [[n] for n in operation.notes])
             elif isinstance(operation, PayPoolIncome):
-                if is_own and transaction.salt[:8] in (IN_NOTES, IN_PUBLIC):
-                    record_ms, in_notes = int.from_bytes(transaction.salt[8:], "big"), transaction.salt[:8] == IN_NOTES
-                    row = identifier, asset, operation.money, stored(operation.amount), record_ms, in_notes, height
-                    self.db.execute("INSERT OR IGNORE INTO collections VALUES (?, ?, ?, ?, ?, ?, ?)", row)
-                if operation.action == self.pools[asset].redemption:  # Also if it is paid by hand.
-                    query = "UPDATE notes SET redeemed_in = ? WHERE asset = ? AND redeemed_in = x''"
-                    self.db.execute(query, [identifier, asset])
+                self._pass_on(identifier, transaction.salt if is_own else b"", operation, height)
+
+    def _pass_on(self, identifier: bytes, salt: bytes, operation: PayPoolIncome, height: int) -> None:
+        """Record a collection, or a payment by hand. ``salt`` is empty unless the keeper sent the transaction."""
+        asset, money = operation.asset, operation.money
+        if salt[:8] in (IN_NOTES, IN_PUBLIC):
+            record_ms, in_notes = int.from_bytes(salt[8:], "big"), salt[:8] == IN_NOTES
+            row = identifier, asset, money, stored(operation.amount), record_ms, in_notes, height
+            self.db.execute("INSERT OR IGNORE INTO collections VALUES (?, ?, ?, ?, ?, ?, ?)", row)
+            if operation.target == pool_account(asset):
+                self.db.execute("INSERT OR IGNORE INTO segregated VALUES (?)", [identifier])
+        elif operation.action == collected_id(money) and not salt.startswith(PASSED_ON):
+            open_ones = self.db.execute("SELECT id FROM collections WHERE asset = ? AND money = ?", [asset, money])
+            marks = [[paid_by_hand(collection, operation.target)] for (collection,) in open_ones]
+            self.db.executemany("INSERT OR IGNORE INTO own_salts VALUES (?)", marks)
+        if operation.action == self.pools[asset].redemption:  # Also if it is paid by hand.
+            query = "UPDATE notes SET redeemed_in = ? WHERE asset = ? AND redeemed_in = x''"
+            self.db.execute(query, [identifier, asset])
 
     def _spend(self, asset: bytes, notes: Sequence[bytes], time_ms: int) -> None:
         for note in notes:
@@ -289,7 +336,9 @@ class Register:
                         if row is None:
                             made = bytes(32), line.created_height, line.created_ms
                             self._add(asset, line.id, line.note, line.keys.keeper_key, *made)
-                            self._doubt(asset, line.created_ms)  # Its inputs are unknown too.
+                            # Its inputs are unknown too. So are the withdrawals before a successor took over.
+                            is_own = self.viewing_key(asset, line.keys.keeper_key) is not None
+                            self._doubt(asset, line.created_ms if is_own else self.time_ms)
                         if row != (bool(line.frozen_by),):
                             self.db.execute(
                                 "UPDATE notes SET is_frozen = ? WHERE id = ?", [bool(line.frozen_by), line.id]

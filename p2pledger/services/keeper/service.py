@@ -31,7 +31,7 @@ from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, Local
 from p2pledger.engine.network.transport.callers import Callers
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault, leaves
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.confidential import ReplacePoolKey
+from p2pledger.primitives.market.confidential import ReplacePoolKey, pooled_asset
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.services.keeper.compliance import Rows
@@ -157,10 +157,10 @@ class _Service:
                 await trio.sleep(_RETRY_S)
 
     async def distribute(self) -> None:
-        distributor, pause_s = Distributor(self._keeper), _TICK_S
+        distributor = Distributor(self._keeper)
         while True:
-            pause_s = min(2 * pause_s, _MAX_RETRY_S) if await distributor.run_once() else _TICK_S
-            await trio.sleep(pause_s)
+            await distributor.run_once()
+            await trio.sleep(_TICK_S)
 
     async def accept(self, stream: trio.SocketStream) -> None:
         self._connections += 1
@@ -231,7 +231,8 @@ class _Service:
         if (minute := trio.current_time() // 60) != self._minute:
             self._minute, self._requests = minute, Counter()
         self._requests[account] += 1
-        if self._requests[account] > self._settings.quota and account != self._keeper.account:
+        is_own = account == self._keeper.account or pooled_asset(account) in self._keeper.register.pools
+        if self._requests[account] > self._settings.quota and not is_own:
             raise KeeperRefused(f"the account has made {self._settings.quota} requests in this minute", code="busy")
 
     async def _answer(self, account: bytes, request: messages.Request, seats: list[Seat]) -> Reply:

@@ -44,13 +44,20 @@ from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction, Transfer
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.market.confidential import EnterPool, LeavePool, LegOperation, TransferNotes, net_units
+from p2pledger.primitives.market.confidential import (
+    EnterPool,
+    LeavePool,
+    LegOperation,
+    PayPoolIncome,
+    TransferNotes,
+    net_units,
+)
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
 from p2pledger.services.keeper import tickets
-from p2pledger.services.keeper.compliance import Payment, Rows, require_allowed
+from p2pledger.services.keeper.compliance import Payment, Rows, require_allowed, signer_of
 from p2pledger.services.keeper.register import Register, stored
 
 _T = TypeVar("_T")
@@ -116,7 +123,7 @@ class Keeper:
         return await self._rows.run(self.register.height, lambda books: rule(books, place))
 
     async def policy(self, account: bytes) -> Policy:
-        return await self.read(lambda books, _: require_account(books, account).policy)
+        return await self.read(lambda books, _: require_account(books, signer_of(books, account)).policy)
 
     async def keys(self) -> list[Keypair]:
         return signing_keys(await self.policy(self.account), self.keypairs, self.account)
@@ -186,7 +193,7 @@ class Keeper:
             query = "SELECT 1 FROM notes WHERE asset = ? AND account = ? AND amount > ? AND spent_ms IS NULL"
             if not any(self._db.execute(query, [asset, payer, stored(0)]).fetchone() for asset in self.register.pools):
                 raise KeeperRefused("only a holder of notes gets a ticket", code="insufficient_notes")
-            is_keeper = any(pool.keeper == payer for pool in self.register.all_pools.values())
+            is_keeper = any(payer in (pool.keeper, pool.account) for pool in self.register.all_pools.values())
             return tickets.take(self._db, receiver, (await self.policy(receiver)).version, payer, is_keeper=is_keeper)
 
     async def check(self, transaction: Transaction, number: int, account: bytes, consent: Consent) -> None:
@@ -357,7 +364,8 @@ class Keeper:
 
 
 def _is_public_payment(signed: bytes) -> bool:
-    return isinstance(SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.operations[0], Transfer)
+    operation = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.operations[0]
+    return isinstance(operation, Transfer | PayPoolIncome)
 
 
 def _legs_of(transaction: Transaction) -> list[LegOperation]:

@@ -12,12 +12,13 @@ from dataclasses import dataclass, replace
 from decimal import Decimal
 from pathlib import Path
 
-from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.rscoin import IssueRscoin, RedeemRscoin
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.rscoin import RscoinRedemption
 from p2pledger.services.rscoin.committee import TIMEOUT_S, Committee, committee_of
 from p2pledger.services.rscoin.journal import locked
 from p2pledger.services.rscoin.party import Party, key_named
@@ -116,23 +117,44 @@ class Wallet:
         return self._party.amount(total_of(own))
 
     async def redeem(self, amount: str | int | Decimal, *, once: str = "") -> Paid:
-        """Set notes aside for the party's account. ``collect`` gets the money once the period is closed."""
+        """Set notes aside for the party's account. ``collect`` gets the money once the period is closed.
+
+        They can never be spent again, so this raises InvalidInput ``not_redeemable`` if the account may not be paid.
+        """
         return await self._pay(Output(self._key, self._party.units(amount), self._party.account), once)
 
     async def collect(self) -> Decimal:
-        """Redeem on the ledger the notes that earlier periods set aside, and return the amount."""
-        party, total = self._party, 0
+        """Redeem on the ledger the notes that earlier periods set aside, and return the amount.
+
+        Raises RscoinFailed ``redemption_owed`` if the account may not be paid now, and the ledger owes it the money.
+        """
+        party, total, refusal = self._party, 0, ""
         async with self._current():
             for claim in self._purse.claims:
                 if (note := note_of(claim.note)).account != party.account:
                     continue
                 proof = note.id, note.owner, claim.index, claim.path
+                why = await self._refusal(note.amount)
                 outcome = await party.send(RedeemRscoin(party.account, party.asset, note.amount, *proof))
                 if outcome.code != Reason.NOTE_REDEEMED:  # An earlier call was interrupted after it.
                     outcome.check()
-                    total += note.amount
+                    total, refusal = total + note.amount, refusal or why
                 self._store(replace(self._purse, claims=tuple(each for each in self._purse.claims if each != claim)))
+        if refusal:
+            hint = "It is paid as soon as it may be. See: p2pledger market obligation list"
+            raise RscoinFailed("the money is held for the account", why=refusal, hint=hint, code="redemption_owed")
         return party.amount(total)
+
+    async def _refusal(self, amount: int) -> str:
+        """Return why the ledger would not pay this amount to the party's account now, or nothing if it would."""
+        party = self._party
+        try:
+            answer = await party.client.view(RscoinRedemption, "rscoin_redemption", party.asset, party.account, amount)
+        except RequestFailed as error:
+            if error.code != "unknown_view":  # Nodes of earlier releases cannot tell.
+                raise
+            return ""
+        return ": ".join(filter(None, (answer.statement.reason, answer.statement.rule)))
 
     async def _pay(self, output: Output, once: str) -> Paid:
         if not output.amount:
@@ -142,6 +164,9 @@ class Wallet:
             sent, is_final, refusal = earlier[0] if earlier else None, bool(earlier), None
             if sent is not None and note_of(sent.payment.outputs[0])[1:] != output:
                 raise InvalidInput(f"{once!r} names another payment", code="once_used")
+            if sent is None and output.account == self._party.account and (why := await self._refusal(output.amount)):
+                hint = "The notes can still be spent. Pay them to a party that may hold the money"
+                raise InvalidInput("the account cannot receive the money", why=why, hint=hint, code="not_redeemable")
             while not is_final and refusal is None:
                 purse, sent, is_final = self._purse.paying(committee.period, self._party.keypair, output, once)
                 self._store(purse)

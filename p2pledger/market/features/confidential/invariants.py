@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.tables import Asset, Holding
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.pools import Income, Pool, PoolFreeze, PoolStatus
 from p2pledger.market.features.confidential.rows import NoteRow
@@ -17,7 +17,7 @@ from p2pledger.primitives.names import asset_text
 
 
 def check_pools(state: Readable) -> Iterator[str]:
-    """The notes of a pool sum to its units, and its account holds exactly these and its undistributed income."""
+    """The notes of a pool sum to its units, and its account has exactly these and its undistributed income free."""
     books = Books(state)
     for key, pool in books.rows(Pool):
         asset, name = key[1:17], asset_text(key[1:17])
@@ -32,7 +32,7 @@ def check_pools(state: Readable) -> Iterator[str]:
         for _, income in books.rows(Income, Income.prefix(asset)):
             owed[income.money] += income.left
         for each, _ in books.rows(Asset):
-            if books.holding(each, pool_account(asset)) != Holding(owed[each]):
+            if books.holding(each, pool_account(asset)).free != owed[each]:
                 yield f"the pool of {name} does not hold the {owed[each]} of {asset_text(each)} that it owes"
     for key, _ in books.rows(PoolFreeze):
         if (order := books.row(OrderRow, key[33:65])) is None or order.status is not OrderStatus.STANDING:

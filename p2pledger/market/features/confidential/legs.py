@@ -22,7 +22,7 @@ from p2pledger.engine.ledger.tables import AssetFlag, register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.conditions.parties import has_role
-from p2pledger.market.conditions.pools import PoolStatus, keeper_of, pool_of, put_pool, require_no_pool_account
+from p2pledger.market.conditions.pools import Income, PoolStatus, keeper_of, pool_of, put_pool, require_no_pool_account
 from p2pledger.market.features.confidential.rows import (
     NoteRow,
     count,
@@ -31,6 +31,7 @@ from p2pledger.market.features.confidential.rows import (
     require_tradable,
     require_unfrozen,
     spend,
+    take_income,
 )
 from p2pledger.market.features.confidential.verification import MAX_VERDICTS, verdicts_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -44,9 +45,11 @@ from p2pledger.primitives.market.confidential import (
     LeavePool,
     LegOperation,
     TransferNotes,
+    collected_id,
     net_units,
     note_id,
     pool_account,
+    pooled_asset,
 )
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import asset_text
@@ -131,29 +134,39 @@ def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
     count(books, asset, notes=len(leg.outputs) - len(leg.inputs), offset=leg.offset)
 
 
+def _entrant(books: Books, operation: EnterPool) -> bytes:
+    """Return the account that signs for the source: its keeper, if it is a pool's and has collected this money."""
+    earner = pooled_asset(operation.source)
+    if earner and books.row(Income, Income.key(earner, collected_id(operation.asset))) is not None:
+        return keeper_of(books, earner)
+    return operation.source
+
+
 class EnterPoolRule:
     """Turns free units into notes.
 
-    who may     the owner of the source, with the keeper
-    signed by   source, the asset's depository, the keys of the spent notes
+    who may     the owner of the source, with the keeper; for another pool's collected income, that pool's keeper
+    signed by   source or its keeper, the asset's depository, the keys of the spent notes
     needs       an open pool, of an asset that has not matured and is not frozen; a valid leg under the current keys
     changes     the units move to the pool's account; the spent notes are deleted, and two are created
     refuses     (unknown_register), unknown_pool, not_permitted, zero_amount, pool_closed, leg_expired, stale_pool_key,
-                unknown_note, bad_leg, order_stops, invalid_proof, unbalanced_leg, insufficient_free, bad_pool, the
-                guards
+                unknown_note, bad_leg, order_stops, invalid_proof, unbalanced_leg, insufficient_free, bad_pool,
+                unknown_income, the guards
     """
 
     def must_sign(self, books: Books, operation: EnterPool) -> Iterator[bytes]:
-        yield operation.source
+        yield _entrant(books, operation)
         yield from _signers(books, operation)
 
     def execute(self, books: Books, operation: EnterPool, place: BlockContext) -> None:
         asset, amount = operation.asset, operation.amount
-        permissions.require(books, place, operation.source, operation.code, asset=asset, amount=amount)
+        permissions.require(books, place, _entrant(books, operation), operation.code, asset=asset, amount=amount)
         require_pool(books, asset)
         if require_asset(books, asset).flags & AssetFlag.MATURED:
             raise Refused(Reason.POOL_CLOSED, f"{asset_text(asset)} has matured")
         require_unfrozen(books, place, asset)
+        if earner := pooled_asset(operation.source):
+            take_income(books, earner, collected_id(asset), amount)
         route = operation.source, FREE_SPOT, pool_account(asset), FREE_SPOT
         move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
         _apply(books, place, operation)

@@ -7,31 +7,37 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_amount, require_asset
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.pools import Income, PoolStatus, add_income, keeper_of, require_no_pool_account
+from p2pledger.market.conditions.pools import PoolStatus, add_collected, add_income, keeper_of, require_no_pool_account
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.confidential.lifecycle import is_regulator
 from p2pledger.market.features.confidential.rows import (
     count,
     pay_out,
+    require_income,
     require_pool,
     require_unfrozen,
     require_unordered,
     spend,
+    take_income,
     take_out,
 )
 from p2pledger.market.features.confidential.verification import commit
+from p2pledger.market.features.obligations.segregated import pay_or_owe
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
-from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import (
     PayPoolIncome,
     RedeemNotes,
     WithdrawNote,
+    collected_id,
     pool_account,
+    pooled_asset,
     ticket_hash,
 )
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -39,15 +45,25 @@ OVERDUE_MS: Final = 30 * DAY_MS
 """How long after its arrival only the keeper distributes a pool's income."""
 
 
+def _earner(books: Books, place: BlockContext, account: bytes, money: bytes) -> bytes | None:
+    """Return the asset of a pool whose account can take this money as collected income. None for any other account."""
+    asset = pooled_asset(account)
+    if asset is None or asset == money or not is_segregated(books, place, account):
+        return None
+    return asset if require_asset(books, money).kind is AssetKind.MONEY else None
+
+
 class WithdrawNoteRule:
     """Pays a note to the account in its ticket; after a redemption, its money.
 
-    who may     that account; once the pool is closing, also its keeper and its regulator
+    who may     that account, or its keeper if it is another pool's; once the pool is closing, also its keeper and its
+                regulator
     signed by   by
     needs       the note's ticket, amount and blinder; no freeze of the note, and no order that covers the asset of the
                 account or of its party
     changes     the note is deleted; the units move from the pool's account. Out of a closing pool only regulatory
-                orders stop them, so that no holder rule or status strands them
+                orders stop them, so that no holder rule or status strands them. Another pool gets them as collected
+                income
     refuses     unknown_pool, not_permitted, unknown_account, pool_account, unknown_note, order_stops, bad_opening,
                 the guards
     """
@@ -59,11 +75,15 @@ class WithdrawNoteRule:
         asset, by, account = operation.asset, operation.by, operation.account
         pool = require_pool(books, asset)
         permissions.require(books, place, by, operation.code, asset=asset, amount=operation.amount)
-        is_closing = pool.status is PoolStatus.CLOSING
-        if by != account and not (is_closing and (by == keeper_of(books, asset) or is_regulator(books, pool, by))):
+        is_closing, earner = pool.status is PoolStatus.CLOSING, _earner(books, place, account, asset)
+        owner = keeper_of(books, earner) if earner else account
+        if by != owner and not (is_closing and (by == keeper_of(books, asset) or is_regulator(books, pool, by))):
             raise Refused(Reason.NOT_PERMITTED, "only its owner withdraws a note")
         require_account(books, account)
-        require_no_pool_account(books, account)
+        if earner:
+            add_collected(books, place, earner, asset, operation.amount)
+        else:
+            require_no_pool_account(books, account)
         row = spend(books, place, asset, operation.note)
         if row.note.ticket != ticket_hash(account, row.note.key, operation.ticket_salt):
             raise Refused(Reason.BAD_OPENING, "the ticket")
@@ -108,9 +128,11 @@ class PayPoolIncomeRule:
     who may     the keeper; from 30 days after the income arrived, also the pool's regulator
     signed by   by
     needs       so much undistributed income of this action, in this money
-    changes     the money moves from the pool's account; the income's row is deleted with the last of it
+    changes     the money moves from the pool's account; the income's row is deleted with the last of it. From rules
+                version 6 on, money for a pool's account becomes its collected income, and a payment to a holder that a
+                guard refuses becomes an obligation
     refuses     unknown_pool, not_permitted, unknown_income, wrong_money, zero_amount, insufficient_free,
-                unknown_account, pool_account, the guards
+                unknown_account, pool_account, same_account, the guards
     """
 
     def must_sign(self, books: Books, operation: PayPoolIncome) -> Iterator[bytes]:
@@ -118,18 +140,23 @@ class PayPoolIncomeRule:
 
     def execute(self, books: Books, operation: PayPoolIncome, place: BlockContext) -> None:
         asset, by, amount = operation.asset, operation.by, operation.amount
-        pool, key = require_pool(books, asset), Income.key(asset, operation.action)
+        pool, action, target = require_pool(books, asset), operation.action, operation.target
         permissions.require(books, place, by, operation.code, asset=asset, amount=amount)
-        if (row := books.row(Income, key)) is None:
-            raise Refused(Reason.UNKNOWN_INCOME)
+        row = require_income(books, asset, action)
         is_overdue = place.time_ms >= row.since_ms + OVERDUE_MS
         if by != keeper_of(books, asset) and not (is_overdue and is_regulator(books, pool, by)):
             raise Refused(Reason.NOT_PERMITTED, "the keeper distributes; after 30 days the regulator too")
         if operation.money != row.money:
             raise Refused(Reason.WRONG_MONEY)
-        if amount > row.left:
-            raise Refused(Reason.INSUFFICIENT_FREE, "more than is left of the income")
-        require_no_pool_account(books, operation.target)
-        books.put(Income, key, replace(row, left=row.left - amount) if amount < row.left else None)
-        route = pool_account(asset), FREE_SPOT, operation.target, FREE_SPOT
-        move(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code))
+        take_income(books, asset, action, amount)
+        route = pool_account(asset), FREE_SPOT, target, FREE_SPOT
+        if (earner := _earner(books, place, target, row.money)) is None:
+            require_no_pool_account(books, target)
+            pay_or_owe(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code), action)
+            return
+        require_amount(amount)
+        add_collected(books, place, earner, row.money, amount)
+        if earner != asset:  # That pool owned notes at the record date.
+            move(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code))
+        elif action == collected_id(row.money):
+            raise Refused(Reason.SAME_ACCOUNT)

@@ -11,10 +11,11 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.orders import name_of
 from p2pledger.market.conditions.pools import ZERO, put_pool, require_no_pool_account
-from p2pledger.market.features.confidential.rows import NoteRow, pay_out, require_note, require_pool
+from p2pledger.market.features.confidential.rows import NoteRow, pay_out, require_note, require_pool, require_unordered
 from p2pledger.market.features.confidential.verification import commit, joined
 from p2pledger.market.features.orders.rules import require_approver
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import FreezeNotes, ReleaseNotes, SeizeNote, ticket_hash
 from p2pledger.primitives.reasons import Reason
@@ -84,7 +85,7 @@ class SeizeNoteRule(_ByTwoRegulators):
     who may     two regulators that are different parties
     signed by   authority, then approver
     needs       a proof of the note's amount under its regulator or keeper key; for a spared part, the note's ticket,
-                and no freeze of it
+                and no freeze of it; from rules version 6 on, also no order that stops the owner's withdrawals
     changes     the note is deleted, whatever freezes it; its units move from the pool's account to the target and the
                 owner
     refuses     not_permitted, second_approver, unknown_pool, unknown_note, unknown_account, pool_account, bad_order,
@@ -103,6 +104,8 @@ class SeizeNoteRule(_ByTwoRegulators):
             raise Refused(Reason.BAD_OPENING, "the ticket")
         if spared and any(row.freezes_at(place.time_ms)):
             raise Refused(Reason.ORDER_STOPS, "the spared part of a frozen note would be free")
+        if spared and place.has(Gate.SEGREGATED_ASSETS):
+            require_unordered(books, place, asset, account)
         rest = core.ristretto_sum(row.commitment, commit(amount, ZERO) or b"")
         readers = enumerate((row.keys.regulator_key, row.keys.keeper_key), 1)
         claims = [(core.ProofKind.ZERO, key + rest + joined(row.note, at) + operation.proof) for at, key in readers]

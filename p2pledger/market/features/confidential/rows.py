@@ -12,7 +12,7 @@ from p2pledger.market.conditions import instruments
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.orders import OrderOver, OrderRow, name_of, orders_over
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.conditions.pools import Pool, PoolFreeze, pool_of, put_pool, store_pool
+from p2pledger.market.conditions.pools import Income, Pool, PoolFreeze, pool_of, put_pool, store_pool
 from p2pledger.market.features.confidential.verification import number_of, scalar
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -56,6 +56,12 @@ def require_note(books: Books, asset: bytes, note: bytes) -> NoteRow:
     row = books.row(NoteRow, NoteRow.key(asset, note))
     if row is None:
         raise Refused(Reason.UNKNOWN_NOTE, f"note {note.hex()[:8]} of {asset_text(asset)}")
+    return row
+
+
+def require_income(books: Books, asset: bytes, action: bytes) -> Income:
+    if (row := books.row(Income, Income.key(asset, action))) is None:
+        raise Refused(Reason.UNKNOWN_INCOME)
     return row
 
 
@@ -112,6 +118,14 @@ def take_out(books: Books, place: BlockContext, asset: bytes, units: int) -> tup
     share = units and pool.proceeds * units // pool.units
     store_pool(books, place, asset, replace(pool, units=pool.units - units, proceeds=pool.proceeds - share))
     return (pool.money, share) if pool.redemption else (asset, units)
+
+
+def take_income(books: Books, asset: bytes, action: bytes, amount: int) -> None:
+    """Subtract from a pool's undistributed income. Its row is deleted with the last of it."""
+    row = require_income(books, asset, action)
+    if amount > row.left:
+        raise Refused(Reason.INSUFFICIENT_FREE, "more than is left of the income")
+    books.put(Income, Income.key(asset, action), replace(row, left=row.left - amount) if amount < row.left else None)
 
 
 def pay_out(

@@ -127,5 +127,5 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         account, keeper = pool_account(key[1:17]), keeper_of(read.books, key[1:17])
         if read.scope.may_read_any((keeper, account)):
             for line in queries.holdings_of(read.version, account):
-                held = read.books.holding(line.asset, account).total
+                held = read.books.holding(line.asset, account).free
                 yield Receivable(account, keeper, line.asset, "conditional", held, "holders of confidential notes")

@@ -36,6 +36,7 @@ from p2pledger.market.features.obligations.rows import (
     OwedBy,
     claim_income,
     end_retention,
+    held_spot,
     is_retained,
     listed,
     owe,
@@ -54,13 +55,14 @@ _RETRY_MS: Final = (60_000, 600_000, 3_600_000, 21_600_000)
 
 
 def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amount: int, operation: int = 0) -> None:
-    """Pay at most the open amount from the free units of ``source``. The caller undoes a refused payment."""
+    """Pay at most the open amount from the free or held units of ``source``. The caller undoes a refused payment."""
     row = claim_income(books, place, identifier, listed(books, identifier))
-    may_use_reserved = source == row.debtor and (not operation or _is_next(books, row))
+    spot = held_spot(identifier) if row.cause is DebtCause.HELD else FREE_SPOT
+    may_use_reserved = source == row.debtor and spot == FREE_SPOT and (not operation or _is_next(books, row))
     reduce(books, identifier, row, amount)
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
-    route, purpose = (source, FREE_SPOT, row.creditor, FREE_SPOT), Purpose(row, identifier)
+    route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
     move(books, place, Movement(row.asset, *route, amount, Cause.OWNER, operation, purpose, is_owed=not operation))
     if asset := pooled_asset(row.creditor):  # Only a corporate action can leave a pool unpaid.
         _add_arrears(books, place, asset, identifier, row, amount)
@@ -108,7 +110,7 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
             _convert(books, place, identifier, row, redemption)
             continue
         amount = _next_payment(books, place, row)
-        if amount is None and not actions:  # Otherwise the later obligations may have income to claim.
+        if amount is None and not actions and not queue.held:  # Later ones may have income to claim, or held money.
             after = b""
             break
         if not amount:
@@ -131,6 +133,8 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
 
 def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | None:
     """Return the amount that this pass pays on an obligation, or None if it can pay no later one either."""
+    if row.cause is DebtCause.HELD:
+        return row.amount
     queue, free = queue_of(books, row.debtor, row.asset), disposable(books, place, row.asset, row.debtor)
     income = int.from_bytes(queue.income, "big")
     if not free:

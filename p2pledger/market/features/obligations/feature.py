@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
+from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 from p2pledger.market.conditions.debts import Collection, Payable
-from p2pledger.market.feature import Feature, Identified, NotApplicable, View
+from p2pledger.market.feature import Encumbrancer, Feature, Identified, NotApplicable, View
 from p2pledger.market.features.obligations import views
 from p2pledger.market.features.obligations.causes import CAUSES
 from p2pledger.market.features.obligations.collection import collect_debts
@@ -14,6 +14,7 @@ from p2pledger.market.features.obligations.invariants import check_obligations
 from p2pledger.market.features.obligations.reorganisation import FOLLOWERS
 from p2pledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
 from p2pledger.market.features.obligations.rules import RULES
+from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.schema.fields import Account, Blob
@@ -26,7 +27,7 @@ OBLIGATIONS: Final = Feature(
     views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),
     indexes=(),
     invariants=(check_obligations,),
-    encumbrancers=NotApplicable("an obligation sets no units aside"),
+    encumbrancers=(Encumbrancer("obligation", Bucket.PAID_IN, Table.OBLIGATIONS, key=Obligation.key),),
     tasks=views.tasks,
     statement=(CAUSES,),
     exposure=views.exposure,

@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import Account, AccountFlag
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
-from p2pledger.market.features.obligations.rows import Claimable, DebtCause, Obligation, OwedBy, OwedTo
+from p2pledger.market.features.obligations.rows import Claimable, DebtCause, Obligation, OwedBy, OwedTo, held_spot
+from p2pledger.market.holdings.buckets import amount_in
 
 
 def check_obligations(state: Readable) -> Iterator[str]:
@@ -18,12 +19,16 @@ def check_obligations(state: Readable) -> Iterator[str]:
     for identifier, row in rows.items():
         if not row.amount or row.debtor == row.creditor:
             yield f"obligation {identifier.hex()} is empty"
+        if amount_in(books, row.asset, row.debtor, held_spot(identifier)) != row.amount * (row.cause is DebtCause.HELD):
+            yield f"the money that is held for obligation {identifier.hex()} differs from it"
     if dict(books.rows(OwedBy)) != {row.queue_key: OwedBy(identifier) for identifier, row in rows.items()}:
         yield "the index of debtors differs from the obligations"
     if set(dict(books.rows(OwedTo))) != {OwedTo.key(row.creditor, row.asset, each) for each, row in rows.items()}:
         yield "the index of creditors differs from the obligations"
     counts = Counter((row.debtor, row.asset) for row in rows.values())
-    if {(queue.debtor, queue.asset): queue.count for _, queue in books.rows(Collection)} != dict(counts):
+    held = Counter((row.debtor, row.asset) for row in rows.values() if row.cause is DebtCause.HELD)
+    queues = {(queue.debtor, queue.asset): (queue.count, queue.held) for _, queue in books.rows(Collection)}
+    if queues != {each: (count, held[each]) for each, count in counts.items()}:
         yield "the queues differ from the obligations"
     yield from _check_sums(books, rows.values())
 

@@ -23,6 +23,7 @@ from p2pledger.market.conditions.debts import DOMAIN, Collection, Payable, colle
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.programs import is_program
 from p2pledger.market.conditions.reorganisations import old_units_until_ms
+from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.codec import U64_MAX, big_bytes
@@ -30,8 +31,10 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import object_id
+from p2pledger.primitives.schema.fields import added_in
 
 
+@added_in(6, "HELD")
 class DebtCause(IntEnum):
     """Why a debt arose. The numbers are stored in rows."""
 
@@ -42,6 +45,7 @@ class DebtCause(IntEnum):
     CLEARING = 4
     PENALTY = 5
     COLLATERAL = 6
+    HELD = 7
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +57,7 @@ class Obligation(PartRow):
     bits. Income on the owed units has been claimed for all record dates up to ``noted_ms``. A debt with the cause
     COLLATERAL is the return of units that secure the creditor's own debts in the assets ``secures`` (``is_retained``).
     ``is_internal``: both accounts belonged to one party when the debt arose, and the creditor is no program.
+    A debt with the cause HELD is paid only from the money that is set aside for it (``segregated.py``).
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -74,7 +79,7 @@ class Obligation(PartRow):
     @property
     def is_summed(self) -> bool:
         """Whether it counts in ``Payable`` and ``Claimable``."""
-        return not self.secures and not self.is_internal
+        return not self.secures and not self.is_internal and self.cause is not DebtCause.HELD
 
     @property
     def amount(self) -> int:
@@ -117,6 +122,11 @@ class Claimable(PartRow):
 def obligation_id(debtor: bytes, creditor: bytes, asset: bytes, cause: DebtCause, reference: bytes) -> bytes:
     """Return the identifier under which ``owe`` records a debt that is not for a customer."""
     return object_id(DOMAIN, debtor, b"".join((creditor, asset, bytes((cause,)), reference)))
+
+
+def held_spot(identifier: bytes) -> Spot:
+    """Return where the debtor keeps the money of an obligation with the cause HELD."""
+    return Spot(Bucket.PAID_IN, identifier)
 
 
 def obligation(books: Books, identifier: bytes) -> Obligation | None:
@@ -175,7 +185,8 @@ def owe(
         identifier = object_id(DOMAIN, identifier, place.height.to_bytes(8, "big") + big_bytes(queue.next_number))
     row = obligation(books, identifier)
     if row is None:
-        books.put(Collection, key, replace(queue, count=queue.count + 1, next_number=queue.next_number + 1))
+        held = queue.held + (cause is DebtCause.HELD)
+        books.put(Collection, key, replace(queue, count=queue.count + 1, held=held, next_number=queue.next_number + 1))
         row = Obligation(debtor, creditor, asset, cause, reference, customer, place.time_ms, queue.next_number, b"")
         is_internal = not customer and same_party(books, debtor, creditor) and not is_program(books, creditor)
         row = replace(row, secures=secures, is_internal=is_internal)
@@ -192,10 +203,11 @@ def owe(
 def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
     """Note a market claim for each record date over which the units were owed, and return the updated obligation.
 
-    The creditor would have earned that income. Call this before changing a debt that may be in a security.
+    The creditor would have earned that income. Call this before changing a debt that may be in a security. Held money
+    earns its creditor nothing: a pool distributes all of its income, and notes bear no interest.
     """
     noted_ms, until_ms = max(row.since_ms, row.noted_ms), old_units_until_ms(books, row.asset, place.time_ms)
-    for each in open_actions_of(books, row.asset):
+    for each in () if row.cause is DebtCause.HELD else open_actions_of(books, row.asset):
         action = require_action(books, each)
         if action.terms.kind is not ActionKind.REDEMPTION and noted_ms < action.record_ms <= until_ms:
             claim = MarketClaim(row.debtor, row.creditor, min(row.amount, U64_MAX))  # No more units can exist.
@@ -215,7 +227,8 @@ def reduce(books: Books, identifier: bytes, row: Obligation, amount: int) -> Non
     books.put(OwedBy, row.queue_key, None)
     books.put(OwedTo, OwedTo.key(row.creditor, row.asset, identifier), None)
     reference, queue = collection_id(row.debtor, row.asset), queue_of(books, row.debtor, row.asset)
-    books.put(Collection, Collection.key(reference), replace(queue, count=queue.count - 1) if queue.count > 1 else None)
+    rest = replace(queue, count=queue.count - 1, held=queue.held - (row.cause is DebtCause.HELD))
+    books.put(Collection, Collection.key(reference), rest if rest.count else None)
     if queue.count == 1:
         unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
 

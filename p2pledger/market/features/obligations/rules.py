@@ -17,6 +17,7 @@ from p2pledger.market.conditions.markets import note_write_off
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.obligations.collection import pay
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, claim_income, obligation, reduce
+from p2pledger.market.features.obligations.segregated import release_held
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -29,6 +30,11 @@ def _require_part(row: Obligation, asset: bytes, amount: int) -> None:
     require_amount(amount)
     if amount > row.amount:
         raise Refused(Reason.BAD_OBLIGATION, rule="the amount is more than is owed")
+
+
+def _require_own_debt(row: Obligation) -> None:
+    if row.cause is DebtCause.HELD:
+        raise Refused(Reason.BAD_OBLIGATION, rule="its money is held for the creditor")
 
 
 def _require_unordered(books: Books, place: BlockContext, row: Obligation) -> None:
@@ -46,7 +52,7 @@ class PayObligationRule:
     who may     the debtor, or another account of its party
     signed by   source
     needs       the obligation's asset; at most the outstanding amount; enough free units in the source, which must not
-                be the creditor
+                be the creditor; no money that is held for the creditor
     changes     the amount moves to the creditor; the obligation shrinks or ends
     refuses     not_permitted, unknown_obligation, bad_obligation, zero_amount, same_account, insufficient_free, the
                 guards
@@ -62,6 +68,7 @@ class PayObligationRule:
         if row is None or not same_party(books, source, row.debtor):
             raise Refused(Reason.UNKNOWN_OBLIGATION)
         _require_part(row, operation.asset, amount)
+        _require_own_debt(row)
         if source == row.creditor:
             raise Refused(Reason.SAME_ACCOUNT)
         pay(books, place, operation.obligation, source, amount, operation.code)
@@ -73,7 +80,8 @@ class SetOffObligationsRule:
     who may     either of their two accounts
     signed by   by
     needs       two obligations in one asset, the debtor of each being the creditor of the other; neither owed to an
-                omnibus customer; no regulatory order over either account in that asset
+                omnibus customer, or for money that is held for its creditor; no regulatory order over either account in
+                that asset
     changes     both shrink by the smaller amount, so at least one ends
     refuses     unknown_obligation, not_permitted, bad_obligation, order_stops
     """
@@ -90,6 +98,7 @@ class SetOffObligationsRule:
         if one.customer or other.customer:
             raise Refused(Reason.BAD_OBLIGATION, rule="a customer's claim cannot be set off")
         for identifier, row in ((operation.obligation, one), (operation.against, other)):
+            _require_own_debt(row)
             _require_unordered(books, place, row)
             reduce(books, identifier, claim_income(books, place, identifier, row), amount)
 
@@ -107,7 +116,7 @@ class WriteOffObligationRule:
     signed by   creditor, then the customer
     needs       the obligation's asset and customer; at most the open amount; no regulatory order over the creditor or
                 the customer in that asset
-    changes     the obligation shrinks or ends
+    changes     the obligation shrinks or ends; money that was held for it returns to the debtor
     refuses     not_permitted, unknown_obligation, bad_obligation, zero_amount, order_stops
     """
 
@@ -127,6 +136,8 @@ class WriteOffObligationRule:
         reduce(books, operation.obligation, claim_income(books, place, operation.obligation, row), amount)
         if row.cause is DebtCause.CLEARING:
             note_write_off(books, operation.obligation, amount)
+        elif row.cause is DebtCause.HELD:
+            release_held(books, place, operation.obligation, row, amount)
 
 
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(

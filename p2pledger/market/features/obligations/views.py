@@ -10,7 +10,15 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.debts import Payable
 from p2pledger.market.feature import CashFlow, Receivable
-from p2pledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo, is_retained, listed
+from p2pledger.market.features.obligations.rows import (
+    Claimable,
+    DebtCause,
+    Obligation,
+    OwedBy,
+    OwedTo,
+    is_retained,
+    listed,
+)
 from p2pledger.market.reading.access import PAGE, Reading, optional
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.names import asset_text
@@ -73,6 +81,8 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
             is_due = entries is owed_by
             if is_retained(read.books, row):
                 sentence, is_due = sentence + ", to be returned when the debt that it secures has ended", False
+            elif row.cause is DebtCause.HELD:
+                sentence, is_due = sentence + ", to be paid as soon as the creditor may receive it", False
             if number == _MAX_TASKS:
                 sentence += "; `p2pledger market obligation list` lists the others"
             yield TaskLine(
@@ -81,7 +91,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield each obligation as overdue, except retained collateral, if the reader may read either of its accounts."""
+    """Yield each obligation that the reader may read, except retained collateral. Held money is not overdue."""
     books, subjects = read.books, read.subjects
     rows: Iterable[Obligation] = (row for _, row in books.rows(Obligation))
     if subjects:
@@ -89,7 +99,8 @@ def exposure(read: Reading) -> Iterator[Receivable]:
         rows = chain((row for _, _, row in owed_by(books, subjects)), claims)
     for row in rows:
         if read.scope.may_read_any((row.debtor, row.creditor)) and not is_retained(books, row):
-            yield Receivable(row.creditor, row.debtor, row.asset, "overdue", row.amount)
+            is_held = row.cause is DebtCause.HELD
+            yield Receivable(row.creditor, row.debtor, row.asset, "conditional" if is_held else "overdue", row.amount)
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:

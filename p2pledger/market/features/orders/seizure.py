@@ -15,7 +15,8 @@
 An encumbrance that gives no one a right, such as a standing offer, is withdrawn whatever its bucket's outcome. Each
 feature declares its encumbrances and how they yield (``market/feature.py``).
 
-Two orders never attach to the same encumbered units.
+Two orders never attach to the same encumbered units. An order over a party skips the accounts that it holds for others
+(``conditions/segregation.py``).
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ from p2pledger.market.conditions.orders import (
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import programs_last
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.feature import Catalogue, Encumbrancer
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.shares import begin_seizing
@@ -110,8 +112,9 @@ def seize(
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
     named = _named_spots(books, order)
-    for asset, accounts in list(holdings_in(books, order)):
+    for asset, holders in list(holdings_in(books, order)):
         require_asset(books, asset)  # It may be converting.
+        accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}

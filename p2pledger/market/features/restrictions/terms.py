@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import islice
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag, Table, register_of
+from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, register_of
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.corporate_actions import open_actions_of, require_action
 from p2pledger.market.conditions.instruments import circulating, is_mirror, outstanding
@@ -27,15 +28,20 @@ from p2pledger.market.conditions.restrictions import (
     require_restriction,
     restriction_of,
 )
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.market.holdings.buckets import Encumbrance
 from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
+
+MAX_HOLDINGS: Final = 10_000
+"""The holdings of a share at the beginning of its restrictions. Each of them is read."""
 
 
 def _require(fits: object, what: str) -> None:
@@ -85,7 +91,8 @@ class RestrictTransfersRule(_ChangeOfTerms):
     needs       the version of the present terms; a security and a money; representatives of different holders, none of
                 them a founder or the company; for a tag-along, founders and a limit on issuable shares; for a
                 drag-along, a floor price. At the beginning: no encumbered units, none in other registers, no announced
-                redemption, and fewer than 4,096 restricted shares
+                redemption, and fewer than 4,096 restricted shares; from rules version 6 on, also no units in a program,
+                and at most 10,000 holdings
     changes     the terms; the flag RESTRICTED
     refuses     (unknown_register), unknown_asset, not_permitted, consent_missing, wrong_money, unknown_account,
                 bad_restriction (naming the term), transfer_restricted (during an agreed drag-along), asset_is_pooled
@@ -101,6 +108,8 @@ class RestrictTransfersRule(_ChangeOfTerms):
         if present is None:
             require_unpooled(books, asset, "transfer restrictions")
             _require_unattached(books, asset)
+            if place.has(Gate.SEGREGATED_ASSETS):
+                _require_unsegregated(books, place, asset)
             books.put(RestrictedShare, RestrictedShare.key(asset), RestrictedShare(issuer, place.time_ms))
             set_asset_flag(books, asset, AssetFlag.RESTRICTED, True)
         put_restriction(books, RestrictionRow(terms, company, operation.replaces + 1))
@@ -136,6 +145,13 @@ def _require_unattached(books: Books, asset: bytes) -> None:
     _require(not is_redeemed and books.row(BondRow, BondRow.key(asset)) is None, "the security is being redeemed")
     is_full = next(islice(books.rows(RestrictedShare), MAX_RESTRICTED - 1, None), None)
     _require(not is_full, f"a network has at most {MAX_RESTRICTED:,} restricted shares")
+
+
+def _require_unsegregated(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Refuse restrictions that would strand shares in an account without keys, which cannot offer a sale."""
+    for number, (key, _) in enumerate(books.rows(Holding, asset)):
+        _require(number < MAX_HOLDINGS, f"the share has more than {MAX_HOLDINGS:,} holdings")
+        _require(not is_segregated(books, place, key[16:]), f"program {key[16:24].hex()} holds some shares")
 
 
 class LiftRestrictionsRule(_ChangeOfTerms):

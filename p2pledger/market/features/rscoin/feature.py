@@ -15,7 +15,7 @@ from p2pledger.market.features.rscoin.rules import RULES
 from p2pledger.market.holdings.buckets import Bucket, amount_in
 from p2pledger.market.reading.readers import Tells
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.schema.fields import AssetName, Number
+from p2pledger.primitives.schema.fields import Account, AssetName, Number
 
 
 def _number(key: bytes) -> int:
@@ -68,6 +68,12 @@ RSCOIN: Final = Feature(
         View("rscoin", views.rscoin, (AssetName("asset"),), Tells.PUBLIC),
         View("rscoin_monies", views.rscoin_monies, (), Tells.PUBLIC),
         View("rscoin_entries", views.rscoin_entries, (AssetName("asset"), Number("first")), Tells.OWN),
+        View(
+            "rscoin_redemption",
+            views.rscoin_redemption,
+            (AssetName("asset"), Account("account"), Number("amount")),
+            Tells.OWN,
+        ),
     ),
     indexes=(),
     invariants=(check_reserves,),

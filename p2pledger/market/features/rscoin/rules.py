@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_as
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_money
+from p2pledger.market.features.obligations.segregated import pay_or_owe
 from p2pledger.market.features.rscoin.rows import (
     FLOW_MODULUS,
     MintetteRow,
@@ -66,6 +67,13 @@ def _enter(books: Books, scheme: bytes, row: Scheme, note: Note, *, is_issue: bo
     flow = (row.flow + (note.amount if is_issue else -note.amount)) % FLOW_MODULUS
     books.put(NoteEntry, entry_key(scheme, row.entries), NoteEntry(is_issue, note.id, note.owner, note.amount, flow))
     books.put(Scheme, Scheme.key(scheme), replace(row, entries=row.entries + 1, flow=flow))
+
+
+def redemption_of(scheme: bytes, row: Scheme, account: bytes, amount: int) -> Movement:
+    """Return the payment of a redeemed note."""
+    cause = Cause.RETURN if account == row.central_bank else Cause.OWNER
+    route = row.central_bank, reserve_spot(scheme), account, FREE_SPOT
+    return Movement(row.asset, *route, amount, cause, RedeemRscoin.code)
 
 
 class OpenRscoinPeriodRule:
@@ -151,7 +159,7 @@ class RedeemRscoinRule:
     signed by   account
     needs       the note under its shard's root of the current period; no earlier redemption of it
     changes     the amount moves from the reserve to the account's free units; a new entry, by which a later period
-                drops the note
+                drops the note. From rules version 6 on, a payment that a guard refuses becomes an obligation
     refuses     not_permitted, no_rscoin, note_redeemed, unproven_note, insufficient_encumbered, the guards
     """
 
@@ -168,9 +176,7 @@ class RedeemRscoinRule:
         root = row.roots[shard_of(note.id, len(row.roots))]
         if note.is_spendable or not root.includes(note, operation.index, operation.path):
             raise Refused(Reason.UNPROVEN_NOTE)
-        cause = Cause.RETURN if account == row.central_bank else Cause.OWNER
-        route = row.central_bank, reserve_spot(scheme), account, FREE_SPOT
-        move(books, place, Movement(asset, *route, amount, cause, operation.code))
+        pay_or_owe(books, place, redemption_of(scheme, row, account, amount), scheme)
         books.put(RedeemedNote, key, RedeemedNote(row.entries))
         _enter(books, scheme, row, note, is_issue=False)
 

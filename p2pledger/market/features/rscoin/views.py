@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.feature import Receivable
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, Scheme, entry_key, reserve_spot
+from p2pledger.market.features.rscoin.rules import redemption_of
 from p2pledger.market.holdings.buckets import Bucket, amount_in
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.market.move import require_movable
 from p2pledger.market.reading.access import PAGE, NoView, Reading
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
 from p2pledger.primitives.codec import Fields
@@ -20,6 +23,7 @@ from p2pledger.primitives.responses.rscoin import (
     RscoinEntry,
     RscoinMoney,
     RscoinMonies,
+    RscoinRedemption,
     RscoinScheme,
 )
 from p2pledger.primitives.responses.views import TaskLine
@@ -60,6 +64,19 @@ def rscoin_entries(read: Reading, fields: Fields) -> RscoinEntries:
         assert entry is not None, "an entry retired before a period included it"
         lines.append(RscoinEntry(number, entry.is_issue, entry.note, entry.owner, decimals, entry.amount))
     return RscoinEntries(tuple(lines))
+
+
+def rscoin_redemption(read: Reading, fields: Fields) -> RscoinRedemption:
+    """Whether an account could be paid for redeemed notes now. A note that is set aside can never be spent again."""
+    scheme, row = _scheme(read, fields)
+    account, amount = fields.binary("account", 32), fields.integer("amount")
+    read.scope.require("the redemptions of", [account])
+    if account != row.central_bank:
+        try:
+            require_movable(read.books, read.place, redemption_of(scheme, row, account, amount), has_prior_right=True)
+        except Refused as refusal:
+            return RscoinRedemption(refusal.reason.title, refusal.rule)
+    return RscoinRedemption("", "")
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
