@@ -64,8 +64,12 @@ def test_an_issuer_cannot_pass_on_what_it_owes_to_its_own_program(world):
     world.refuse("insufficient_free", through, "bob", "issuer", rule="reserved for obligations")
 
 
-@pytest.mark.parametrize("terms", [{"power": Power.CLAWBACK, "target": BOB}, {"power": Power.PARTIAL_FREEZE}])
-def test_an_order_over_the_deployer_reaches_its_programs_last(world, terms):
+@pytest.mark.parametrize(
+    ("rules_version", "terms"),
+    [(5, {"power": Power.CLAWBACK, "target": BOB}), *((each, {"power": Power.PARTIAL_FREEZE}) for each in (5, 6))],
+)
+def test_an_order_over_the_deployer_reaches_its_programs_last(rules_version, terms):
+    world = founded(rules_version=rules_version)
     program = purse(world)
     world.do(Transfer(ALICE, BROKER, CASH, 100), "alice")
     own = world.free("broker", CASH)

@@ -18,6 +18,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from tests.market.confidential import notes
 from tests.market.confidential.notes import REGULATORS, notes_of
 from tests.market.market_world import BOND, CASH, account
+from tests.market.walk.obligations import may_hold
 
 _PEOPLE = ("alice", "bob", "carol", "dave")
 _FREEZE = bytes(16)
@@ -87,7 +88,8 @@ def _of_note(room, kind, asset, note, contents):
         return _payment(room, BOND, ActionKind.INTEREST)
     at, row = room.pick(incomes)
     by = keeper_of(books, at[1:17]) if not room.one_in(4) else REGULATORS[0]
-    return [pools.PayPoolIncome(by, at[1:17], at[17:49], row.money, room.pick((1, row.left)), room.person())]
+    target = pool_account(at[1:17]) if room.one_in(3) else room.person()
+    return [pools.PayPoolIncome(by, at[1:17], at[17:49], row.money, room.pick((1, row.left)), target)]
 
 
 def draw(room, kind, asset=None):
@@ -186,6 +188,7 @@ def add_ways(ways, after, operations):
         if isinstance(each, pools.PayPoolIncome):
             ways.leave(each.money, pool_account(each.asset), Bucket.FREE, each.amount)
             ways.gains.add((each.money, each.target))
+            may_hold(ways, pool_account(each.asset), each.target, each.money, each.amount, each.action)
         elif isinstance(each, pools.EnterPool):
             ways.leave(each.asset, each.source, Bucket.FREE, each.amount)
             ways.gains.add((each.asset, pool_account(each.asset)))

@@ -11,7 +11,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.corporate_actions import actions_of, payable, require_action
 from p2pledger.market.conditions.debts import collection_id
-from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
 from p2pledger.market.holdings.due import DueItem
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.buckets import Bucket
@@ -60,12 +60,22 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
     return drawn
 
 
+def may_hold(ways: Ways, payer: bytes, beneficiary: bytes, money: bytes, amount: int, reference: bytes) -> None:
+    """Allow a payment out of segregated assets to be set aside for its beneficiary."""
+    identifier = obligation_id(payer, beneficiary, money, DebtCause.HELD, reference)
+    ways.enter(money, payer, Bucket.PAID_IN, amount, identifier)
+
+
 def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation], due: Sequence[DueItem]) -> None:
     """From debtor to creditor, at most the debt. A debt that arises in the block is accounted for by its cause."""
     debts = dict(before.rows(Obligation))
     queues = {item.reference for item in due}
     for key, row in debts.items():
         now = after.row(Obligation, key)
+        if row.cause is DebtCause.HELD:  # It is paid, or written off, only from its own money.
+            ways.leave(row.asset, row.debtor, Bucket.PAID_IN, row.amount, key[1:33])
+            ways.gains |= {(row.asset, row.creditor)} if due else set()
+            continue
         if due and (now != row or collection_id(row.debtor, row.asset) in queues):
             ways.leave(row.asset, row.debtor, Bucket.FREE, row.amount)
             ways.gains.add((row.asset, row.creditor))

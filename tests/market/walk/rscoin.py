@@ -10,6 +10,7 @@ from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.rscoin import EndRscoin, ExpelMintette, IssueRscoin, OpenRscoinPeriod, RedeemRscoin
 from tests.market.market_world import BASE_CASH, account, key
+from tests.market.walk.obligations import may_hold
 
 BANK = account("pboc")
 ROWS = (MintetteRow, NoteEntry, RedeemedNote)
@@ -129,6 +130,7 @@ def add_ways(ways, after, operations):
             ways.enter(BASE_CASH, BANK, Bucket.PAID_IN, amount, scheme)
         else:
             ways.leave(BASE_CASH, BANK, Bucket.PAID_IN, -amount, scheme)
+            may_hold(ways, BANK, party, BASE_CASH, -amount, scheme)
         ways.gains.add((BASE_CASH, BANK if amount > 0 else party))
 
 

@@ -42,6 +42,12 @@ async def logged(caplog, text, times=1):
             await trio.sleep(0.05)
 
 
+async def eventually(holds):
+    with trio.fail_after(120):
+        while not await holds():  # noqa: ASYNC110
+            await trio.sleep(0.1)
+
+
 async def cash(desk, party):
     """Return a broker's income in notes, and in public."""
     return await desk.held(party, CNY), (await desk.ledger.holdings(party))[CNY] - 10**7
@@ -104,9 +110,10 @@ async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_fil
         assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("10002.49")
 
 
-async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog):
+@pytest.mark.parametrize("rules", [5, 6])
+async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holder(monkeypatch, caplog, rules):
     caplog.set_level("INFO", "p2pledger.keeper")
-    async with open_desk(BOND) as desk:
+    async with open_desk(BOND, rules=rules) as desk:
         await issue(desk)
         kept = await desk.ledger.client.final_height() + 1
         await announce(desk, "interest", "2.50", 1)
@@ -138,11 +145,14 @@ async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holde
             (await market.issue_claim(issuer="ICBC", subject=party, topic="kyc", value="ok")).check()
         (await market.set_holder_rules(by="ICBC", asset=CNY, required="kyc")).check()
         await desk.start("CSDC")
-        await logged(caplog, "1 of 2 holders are not paid yet")
+        # Under version 6 the ledger owes B its share, and the keeper's work is done.
+        await logged(caplog, "1 of 2 holders are not paid yet" if rules == 5 else "is paid to 2 holders")
         await desk.stop("CSDC", loses_files=True)
-        assert await cash(desk, A) == (0, Decimal("1.67"))
+        assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, 0)]
         (await market.set_holder_rules(by="ICBC", asset=CNY)).check()
+        await desk.cluster.fast_forward("1d")
+        caplog.clear()
         await desk.start("CSDC")
-        await logged(caplog, "is paid to 2 holders")
+        await logged(caplog, "is paid to 2 holders" if rules == 5 else "serving the pool")
         assert [await cash(desk, party) for party in (A, B)] == [(0, Decimal("1.67")), (0, Decimal("0.82"))]
         assert (await desk.ledger.holdings("CCDC"))[CNY] == 50_000 - Decimal("2.49")

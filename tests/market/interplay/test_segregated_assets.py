@@ -1,0 +1,218 @@
+"""Assets that are held for others never pay the holder's debts, and what cannot be paid out is owed."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
+from p2pledger.market.features.restrictions import terms
+from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.confidential import ClosePool, EnterPool, PayPoolIncome, collected_id, pool_account
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.money import Quarantine
+from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.restrictions import RestrictTransfers
+from p2pledger.primitives.market.rscoin import EndRscoin
+from p2pledger.primitives.responses.rscoin import RscoinRedemption
+from tests.client.confidential.cheap import cheap_leg
+from tests.market.authority import by_authority, release
+from tests.market.confidential import notes
+from tests.market.confidential.test_market import announced, pool, tasks
+from tests.market.market_world import BASE_CASH, BOND, CASH, SHARE, account, founded, with_money
+from tests.market.programs.assembly import call, deploy, functions, pay
+from tests.market.programs.test_calls import allow, purse
+from tests.market.rscoin import test_rules as rscoin
+
+ALICE, BOB, DAVE, BROKER, CSDC = map(account, ("alice", "bob", "dave", "broker", "csdc"))
+BANK, CMBC, ICBC, ISSUER = map(account, ("pboc", "cmbc", "icbc", "issuer"))
+AUTHORITY, POOL, COLLECTED = ("regulator", "court"), pool_account(BOND), collected_id(CASH)
+
+
+def indebt(world, debtor, creditor, asset, amount):
+    with world.version.branch() as branch:
+        books = Books(branch)
+        owe(books, world.place, debtor, creditor, asset, amount, DebtCause.CONTRACT, bytes(32))
+        books.post(branch)
+        world.version = branch.commit()
+
+
+def debts(world, cause=DebtCause.HELD):
+    assert check_invariants(world.version) == []
+    return {key[1:33]: row for key, row in world.books.rows(Obligation) if row.cause is cause}
+
+
+def income(world):
+    assert check_invariants(world.version) == []
+    return {line.action: line.left for line in pool(world).income}
+
+
+def with_coupon(rules_version=6):
+    """Return a world in which the bond's pool has a coupon of 100, and the keeper's operation that collects it."""
+    world = notes.pooled(with_money(founded(rules_version=rules_version)))
+    action = announced(world, ActionKind.INTEREST, 1, 2_000)
+    world.pass_days(2)
+    return world, PayPoolIncome(CSDC, BOND, action, CASH, 100, POOL)
+
+
+def entry_of_income(world, *amounts):
+    outputs = [(replace(notes.ticket("csdc"), account=POOL), amount) for amount in amounts]
+    return EnterPool(POOL, CASH, sum(amounts), cheap_leg({}, outputs, notes.first_keys())[0])
+
+
+# Pools
+
+
+def test_income_is_distributed_past_the_keepers_debts_and_the_orders_against_it():
+    world, collection = with_coupon()
+    indebt(world, CSDC, BOB, CASH, 1_000)
+    world.do(by_authority(power=Power.CLAWBACK, party=CSDC, target=BOB, catches_later=True), *AUTHORITY)
+    before = world.free("bob", CASH)
+    world.refuse("unauthorised", entry_of_income(world, 50, 10), "csdc", "icbc")
+    world.do(collection, "csdc")
+    world.refuse("same_account", replace(collection, action=COLLECTED), "csdc")
+    world.refuse("unauthorised", entry_of_income(world, 50, 10), "icbc")
+    world.refuse("insufficient_free", entry_of_income(world, 100, 1), "csdc", "icbc")
+    world.do(entry_of_income(world, 50, 10), "csdc", "icbc")
+    assert income(world) == {COLLECTED: 40}
+
+    note, contents = notes.note_of(world, CASH, 50)
+    world.refuse("not_permitted", notes.withdrawal(CASH, note, contents, DAVE), "dave")
+    world.do(notes.withdrawal(CASH, note, contents, CSDC), "csdc")
+    world.do(ClosePool(ICBC, CASH), "icbc")
+    world.do(notes.withdrawal(CASH, *notes.note_of(world, CASH, 10), ICBC), "icbc")
+    assert income(world) == {COLLECTED: 100}
+    world.do(replace(collection, action=COLLECTED, target=DAVE), "csdc")
+    world.pass_days(1)
+    assert (world.free("dave", CASH), world.free("bob", CASH), income(world)) == (100, before, {})
+
+
+def test_income_of_rules_version_5_is_collected_after_the_upgrade():
+    world, collection = with_coupon(5)
+    world.refuse("pool_account", collection, "csdc")
+    world.refuse("unauthorised", entry_of_income(world, 50, 50), "csdc", "icbc")
+    world.rules_version = 6
+    world.do(collection, "csdc")
+    assert income(world) == {COLLECTED: 100}
+
+
+def test_a_pool_takes_no_income_in_its_own_asset():
+    world, collection = with_coupon()
+    world.refuse("pool_account", replace(collection, target=pool_account(CASH)), "csdc")
+    world.refuse("unknown_account", replace(collection, target=pool_account(SHARE)), "csdc")
+    notes.open_pool(world, SHARE)
+    world.do(replace(collection, target=pool_account(SHARE)), "csdc")
+    assert (income(world), [line.left for line in pool(world, SHARE).income]) == ({}, [100])
+
+
+FREEZE = by_authority(power=Power.FREEZE, asset=CASH, catches_later=True)
+OBSTACLES = {
+    "holder rule": (SetHolderRules(ICBC, CASH, required=("kyc",)), SetHolderRules(ICBC, CASH), ("icbc",)),
+    "quarantine": (Quarantine(BANK, CASH, True, bytes(32)), Quarantine(BANK, CASH, False, bytes(32)), ("pboc",)),
+    "freeze": (FREEZE, release(FREEZE), AUTHORITY),
+}
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_income_that_a_holder_cannot_receive_is_owed_until_it_can(obstacle):
+    (world, collection), (begin, end, signers) = with_coupon(), OBSTACLES[obstacle]
+    world.do(begin, *signers)
+    for amount in (60, 10):
+        world.do(replace(collection, amount=amount, target=DAVE), "csdc")
+    world.pass_days(1)
+    assert [(row.debtor, row.creditor, row.amount) for row in debts(world).values()] == [(POOL, DAVE, 70)]
+    assert (world.free("dave", CASH), income(world), tasks(world, "dave")[-1]) == (0, {collection.action: 30}, "wait")
+    world.do(end, *signers)
+    world.pass_days(1)
+    assert (world.free("dave", CASH), income(world), debts(world)) == (70, {collection.action: 30}, {})
+
+
+def test_held_money_is_not_set_off_and_returns_to_the_pool_if_it_is_written_off():
+    world, collection = with_coupon()
+    world.do(OBSTACLES["holder rule"][0], "icbc")
+    world.do(replace(collection, target=DAVE), "csdc")
+    indebt(world, DAVE, POOL, CASH, 100)
+    [held], [arrears] = debts(world), debts(world, DebtCause.CONTRACT)
+    world.refuse("bad_obligation", SetOffObligations(DAVE, arrears, held), "dave")
+    world.do(WriteOffObligation(DAVE, held, CASH, 40), "dave")
+    assert (debts(world)[held].amount, income(world)) == (60, {COLLECTED: 40})
+
+
+@pytest.mark.parametrize("terms", [{"power": Power.FREEZE}, {"power": Power.CLAWBACK, "target": BOB}])
+def test_a_note_of_an_owner_under_an_order_is_seized_only_whole(terms):
+    world = notes.pooled()
+    order, (note, _) = by_authority(party=ALICE, catches_later=True, **terms), notes.note_of(world, BOND, 70)
+    world.do(order, *AUTHORITY)
+    world.refuse("order_stops", notes.seizure(world.books, BOND, note, DAVE, spared=20), *AUTHORITY)
+    world.do(notes.seizure(world.books, BOND, note, DAVE), *AUTHORITY)
+    assert world.free("dave", BOND) == 70
+
+
+# RSCoin
+
+
+def test_a_redemption_that_a_holder_rule_refuses_outlives_the_banks_debts_and_the_scheme():
+    world = rscoin.issued()
+
+    def refusal():
+        return rscoin.asked(world, RscoinRedemption, "rscoin_redemption", BASE_CASH, CMBC, 700, by="cmbc").reason
+
+    world.do(rscoin.period(2, entries=1, total=1_000), "pboc")
+    assert refusal() == ""
+    world.do(SetHolderRules(BANK, BASE_CASH, required=("reserves",)), "pboc")
+    assert refusal() == "ineligible"
+    indebt(world, BANK, ICBC, BASE_CASH, 5_000)  # It is older, and the bank has no free money.
+    world.do(rscoin.redemption(), "cmbc")
+    [held] = debts(world)
+    world.refuse("note_redeemed", rscoin.redemption(), "cmbc")
+    world.refuse("bad_obligation", PayObligation(BANK, held, BASE_CASH, 700), "pboc")
+    world.do(EndRscoin(BANK, BASE_CASH), "pboc")
+    world.do(by_authority(power=Power.CLAWBACK, party=BANK, target=ICBC, catches_later=True), *AUTHORITY)
+    world.wait_until(world.now_ms + rscoin.rscoin.NOTICE_MS)
+    world.do(EndRscoin(BANK, BASE_CASH), "pboc")
+    world.do(SetHolderRules(BANK, BASE_CASH), "pboc")
+    world.pass_days(1)
+    assert (world.free("cmbc", BASE_CASH), world.free("icbc", BASE_CASH), debts(world)) == (100_700, 99_300, {})
+
+
+# Programs
+
+
+def test_a_seizure_over_the_deployer_takes_nothing_from_its_programs():
+    world = founded()
+    program = purse(world)
+    seizure = {"power": Power.CLAWBACK, "party": BROKER, "asset": CASH, "quantity": 500, "target": DAVE}
+    world.refuse("order_short", by_authority(**seizure), *AUTHORITY)
+    world.do(by_authority(**seizure, catches_later=True), *AUTHORITY)
+    world.do(call(program, "deposit", 200, allowances=allow(200)), "alice")
+    world.do(call(program, "send", ALICE, 1_100), "alice")
+    assert world.free("dave", CASH) == 0
+    world.do(call(program, "send", BROKER, 100), "alice")
+    assert world.free("dave", CASH) == 100
+
+
+def test_a_standing_seizure_of_rules_version_5_spares_later_deposits_after_the_upgrade():
+    world = founded(rules_version=5)
+    program = purse(world)
+    world.do(by_authority(power=Power.CLAWBACK, party=BROKER, target=DAVE, catches_later=True), *AUTHORITY)
+    assert world.free("dave", CASH) == 1_000
+    world.rules_version = 6
+    world.do(call(program, "deposit", 200, allowances=allow(200)), "alice")
+    assert (world.free("dave", CASH), world.books.holding(CASH, program).free) == (1_000, 200)
+
+
+def test_restricted_shares_are_never_in_a_program_of_another_party(monkeypatch):
+    world, restriction = founded(), RestrictTransfers(ISSUER, SHARE, CASH)
+    program = deploy(world, functions(give_back=pay(SHARE, ALICE, 100)))
+    world.do(Transfer(ALICE, program, SHARE, 100), "alice")
+    assert "holds some shares" in world.refuse("bad_restriction", restriction, "issuer", "csdc")
+    world.do(call(program, "give_back"), "alice")
+    with monkeypatch.context() as patch:
+        patch.setattr(terms, "MAX_HOLDINGS", 1)
+        assert "holdings" in world.refuse("bad_restriction", restriction, "issuer", "csdc")
+    world.do([restriction, Issue(SHARE, ISSUER, 1)], "issuer", "csdc")
+    world.refuse("transfer_restricted", Issue(SHARE, program, 1), "issuer")
+    world.refuse("transfer_restricted", Transfer(ISSUER, program, SHARE, 1), "issuer")

@@ -1,0 +1,84 @@
+"""A pool gets a new keeper. Its only owner takes the documented way out: it withdraws its notes, and enters again.
+
+The first entry also made an empty note, which a withdrawal leaves behind and the new keeper cannot read.
+"""
+
+import time
+
+import pytest
+
+from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
+from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.text.dates import DAY_MS, day_text
+from tests.client.confidential.desk import CNY, A, B, C, open_desk
+from tests.services.keeper.test_income import cash, eventually, logged
+
+BOND = "CND100000017@CCDC"
+
+
+pytestmark = pytest.mark.slow
+
+
+async def enact(desk, *changes):
+    ledger, voter = desk.ledger, desk.account("CSDC")
+    made = Propose(voter, bytes(16), "A change", (Option("yes", tuple(each.encode() for each in changes)),))
+    operations = [made, CastVote(voter, made.id, (1,))]
+    (await ledger.client.transact(operations, *await ledger.signing(operations))).check()
+    (await ledger.transfer(C, "CCDC", CNY, 1)).check()  # The next block enacts it.
+
+
+async def replace_keeper(desk):
+    await desk.stop("CCDC")
+    await enact(desk, ExpelMember(desk.account("CCDC")), NameSuccessor(desk.account("CCDC"), desk.account("CSDC")))
+    await desk.start("CSDC")
+
+
+async def enter_again(desk, owner, amount):
+    assert all(outcome.ok for outcome in await desk.own(owner).withdraw_notes(owner, BOND))
+    (await desk.ledger.enter_pool(owner, BOND, amount)).check()
+
+
+async def pay_coupon(desk):
+    ledger, today = desk.ledger, time.time_ns() // 1_000_000 // DAY_MS
+    (await ledger.transfer(C, "CCDC", CNY, 3_000_000)).check()
+    terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "1", "amount": "1"}
+    dates = {"record_day": day_text(today + 1), "payment_day": day_text(today + 8)}
+    action = (await ledger.market.announce_action(kind="interest", **terms, **dates)).check().made
+    (await ledger.market.fund_action(action=action, money=CNY, amount="3000000")).check()
+    await desk.cluster.fast_forward("10d")
+
+
+@pytest.mark.parametrize("rules", [5, 6])
+async def test_a_later_coupon_is_distributed(rules):
+    async with open_desk(BOND, rules=rules) as desk:
+        (await desk.ledger.do("redeem", asset=BOND, source=A, amount=10**6 - 100)).check()
+        (await desk.ledger.enter_pool(A, BOND, 100)).check()
+        await replace_keeper(desk)
+        await enter_again(desk, A, 100)
+        await pay_coupon(desk)
+
+        async def gain():
+            return sum(await cash(desk, A))
+
+        await eventually(gain)
+        assert await gain() == 100
+
+
+async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once_it_withdraws(caplog):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND) as desk:
+        (await desk.ledger.do("redeem", asset=BOND, source=A, amount=10**6 - 100)).check()
+        (await desk.ledger.enter_pool(A, BOND, 100)).check()
+        await desk.ledger.lodge_tickets(B, BOND)
+        (await desk.ledger.transfer(A, B, BOND, 33, confidential=True)).check()
+        await replace_keeper(desk)
+        await enter_again(desk, A, 67)
+        await pay_coupon(desk)
+        await logged(caplog, "notes that the keeper cannot read")
+        before = sum(await cash(desk, B))  # The coupon of its public units.
+        assert sum(await cash(desk, A)) == 67
+        await desk.stop("CSDC", loses_files=True)
+        await desk.own(B).withdraw_notes(B, BOND)
+        await desk.start("CSDC")
+        await logged(caplog, "is paid to 2 holders")
+        assert (sum(await cash(desk, A)), sum(await cash(desk, B)) - before) == (67, 33)
