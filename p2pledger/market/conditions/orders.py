@@ -29,6 +29,7 @@ from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartR
 from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, party_of
 from p2pledger.market.conditions.pools import PoolFreeze
 from p2pledger.market.conditions.powers import Outcome
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, encumbrances_of, locked_by
 from p2pledger.market.holdings.due import DueKind, unschedule
 from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
@@ -308,7 +309,7 @@ def takes_of(
     """(order, subject, asset of the key, its row, what it has) of the orders that take what comes in, by age."""
     found = []
     for identifier, subject, named, row in rows_over(books, asset, account):
-        if row.all_take or (row.takes and subject == account):
+        if (row.all_take and not is_segregated(books, place, account)) or (row.takes and subject == account):
             order = books.row(OrderRow, identifier)
             assert order is not None, "the state is broken: what lies over a holding is no order"
             if order.stands_at(place.time_ms):

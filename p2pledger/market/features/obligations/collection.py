@@ -45,7 +45,7 @@ from p2pledger.market.features.obligations.rows import (
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.market.move import move
+from p2pledger.market.move import move, require_movable
 from p2pledger.primitives.codec import big_bytes
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import pooled_asset
@@ -63,7 +63,10 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
-    move(books, place, Movement(row.asset, *route, amount, Cause.OWNER, operation, purpose, is_owed=not operation))
+    payment = Movement(row.asset, *route, amount, Cause.OWNER, operation, purpose, is_owed=not operation)
+    if row.cause is DebtCause.HELD:  # Being paid in must not take it past a freeze of all holders.
+        require_movable(books, place, payment, has_prior_right=True)
+    move(books, place, payment)
     if asset := pooled_asset(row.creditor):  # Only a corporate action can leave a pool unpaid.
         _add_arrears(books, place, asset, identifier, row, amount)
     if row.customer:
