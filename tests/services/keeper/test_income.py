@@ -53,9 +53,10 @@ async def cash(desk, party):
     return await desk.held(party, CNY), (await desk.ledger.holdings(party))[CNY] - 10**7
 
 
-async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files_at_each_step(monkeypatch, caplog):
+@pytest.mark.parametrize("rules", [5, 6])
+async def test_income_in_notes_is_paid_once_although_both_keepers_lose_their_files(monkeypatch, caplog, rules):
     caplog.set_level("INFO", "p2pledger.keeper")
-    async with open_desk(BOND, CNY) as desk:
+    async with open_desk(BOND, CNY, rules=rules) as desk:
         await issue(desk)
         await announce(desk, "interest", "2.50", 1)
         await desk.cluster.fast_forward("3d")

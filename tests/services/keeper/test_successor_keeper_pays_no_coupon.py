@@ -8,7 +8,9 @@ import time
 import pytest
 
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
+from p2pledger.primitives.market.confidential import collected_id
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
+from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
 from tests.services.keeper.test_income import cash, eventually, logged
@@ -64,7 +66,8 @@ async def test_a_later_coupon_is_distributed(rules):
         assert await gain() == 100
 
 
-async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once_it_withdraws(caplog):
+@pytest.mark.parametrize("by_hand", [False, True])
+async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplog, by_hand):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND) as desk:
         (await desk.ledger.do("redeem", asset=BOND, source=A, amount=10**6 - 100)).check()
@@ -78,6 +81,9 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once_it_wi
         before = sum(await cash(desk, B))  # The coupon of its public units.
         assert sum(await cash(desk, A)) == 67
         await desk.stop("CSDC", loses_files=True)
+        if by_hand:
+            payment = {"by": "CSDC", "asset": BOND, "money": CNY, "amount": "33", "target": B}
+            (await desk.ledger.market.pay_pool_income(action=collected_id(asset_id(CNY)).hex(), **payment)).check()
         await desk.own(B).withdraw_notes(B, BOND)
         await desk.start("CSDC")
         await logged(caplog, "is paid to 2 holders")
