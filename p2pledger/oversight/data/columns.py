@@ -114,7 +114,7 @@ _MEANINGS: Final = {
         "creditor_account": "the account that is owed",
         "creditor": "the name of its owner",
         "amount_text": "the exact amount, also beyond 2^64 smallest units, where amount is null",
-        "debt_cause": "market_claim, income, contract, repo, clearing, penalty or collateral",
+        "debt_cause": "market_claim, income, contract, repo, clearing, penalty, collateral or held",
         "cause_id": "the corporate action, contract or other object that caused the debt or movement",
         "business_cause": "why the units moved, in business terms, such as trade_purchase or coupon",
         "own_reference": "the reference that this account's side gave",

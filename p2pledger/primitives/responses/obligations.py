@@ -9,7 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 class ObligationLine:
     """An open debt. ``amount`` is an exact decimal text such as ``12.50``, because a debt can exceed 64 bits.
 
-    ``cause`` is market_claim, income, contract, repo, clearing or collateral, and ``reference`` names the
+    ``cause`` is market_claim, income, contract, repo, clearing, collateral or held, and ``reference`` names the
     object that caused it. ``is_for_customer``: the creditor is an omnibus account, and a customer is the beneficiary.
     """
 

@@ -18,7 +18,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from tests.market.confidential import notes
 from tests.market.confidential.notes import REGULATORS, notes_of
 from tests.market.market_world import BOND, CASH, account
-from tests.market.walk.obligations import may_hold
+from tests.market.walk.obligations import may_hold, obstructed
 
 _PEOPLE = ("alice", "bob", "carol", "dave")
 _FREEZE = bytes(16)
@@ -89,7 +89,8 @@ def _of_note(room, kind, asset, note, contents):
     at, row = room.pick(incomes)
     by = keeper_of(books, at[1:17]) if not room.one_in(4) else REGULATORS[0]
     target = pool_account(at[1:17]) if room.one_in(3) else room.person()
-    return [pools.PayPoolIncome(by, at[1:17], at[17:49], row.money, room.pick((1, row.left)), target)]
+    payment = pools.PayPoolIncome(by, at[1:17], at[17:49], row.money, room.pick((1, row.left)), target)
+    return obstructed(room, payment, row.money)
 
 
 def draw(room, kind, asset=None):

@@ -15,6 +15,7 @@ from p2pledger.market.features.obligations.rows import DebtCause, Obligation, ob
 from p2pledger.market.holdings.due import DueItem
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.buckets import Bucket
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import BASE_CASH, account
@@ -58,6 +59,14 @@ def draw(room: Room, kind: type[Operation]) -> list[Operation]:
     if room.one_in(10):
         drawn[-1] = room.spoilt(drawn[-1])
     return drawn
+
+
+def obstructed(room: Room, payment: Operation, money: bytes) -> list[Operation]:
+    """Return a payment out of segregated assets, now and then while nobody may receive its money."""
+    if not room.one_in(3):
+        return [payment]
+    issuer = room.books.asset(money).issuer
+    return [SetHolderRules(issuer, money, required=("unheard of",)), payment, SetHolderRules(issuer, money)]
 
 
 def may_hold(ways: Ways, payer: bytes, beneficiary: bytes, money: bytes, amount: int, reference: bytes) -> None:

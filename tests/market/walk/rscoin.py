@@ -10,7 +10,7 @@ from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.rscoin import EndRscoin, ExpelMintette, IssueRscoin, OpenRscoinPeriod, RedeemRscoin
 from tests.market.market_world import BASE_CASH, account, key
-from tests.market.walk.obligations import may_hold
+from tests.market.walk.obligations import may_hold, obstructed
 
 BANK = account("pboc")
 ROWS = (MintetteRow, NoteEntry, RedeemedNote)
@@ -56,7 +56,7 @@ def _ending(room, row):
     return [last, *[redemption] * bool(note.amount), _END]
 
 
-def draw(room, kind):
+def draw(room, kind, *, may_obstruct=True):
     """An operation of this kind, after the operations that it needs."""
     row = next((row for _, row in room.books.rows(Scheme)), Scheme(BASE_CASH, BANK))
     if kind is EndRscoin:
@@ -70,7 +70,8 @@ def draw(room, kind):
     if kind is RedeemRscoin:
         notes, at = _claims(period), room.pick(range(len(_HOLDERS)))
         path, note = tuple(core.merkle_proof([each.encode() for each in notes], at)), notes[at]
-        drawn.append(RedeemRscoin(note.account, BASE_CASH, note.amount, note.id, note.owner, at, path))
+        redemption = RedeemRscoin(note.account, BASE_CASH, note.amount, note.id, note.owner, at, path)
+        drawn += obstructed(room, redemption, BASE_CASH) if may_obstruct else [redemption]
     if kind is ExpelMintette:
         cheat = _mintette(period, room.pick(range(4)))
         first, second = (statement_by(cheat, bytes([byte])) for byte in (0, room.pick((0, 1, 1, 1))))
@@ -94,7 +95,7 @@ def is_needed(books, kind, at, row):
 
 def _last_changed(kind, **changes):
     def changed(room):
-        *needed, last = draw(room, kind)
+        *needed, last = draw(room, kind, may_obstruct=False)
         return [*needed, replace(last, **changes)]
 
     return changed
@@ -105,7 +106,7 @@ RARE = {
     "reason bad_period": _last_changed(OpenRscoinPeriod, period=0),
     "reason unbacked_notes": _last_changed(OpenRscoinPeriod, total=2**60),
     "reason unproven_note": _last_changed(RedeemRscoin, index=9),
-    "reason note_redeemed": lambda room: [*(drawn := draw(room, RedeemRscoin)), drawn[-1]],
+    "reason note_redeemed": lambda room: [*(drawn := draw(room, RedeemRscoin, may_obstruct=False)), drawn[-1]],
     "reason rscoin_ending": lambda room: [*(drawn := draw(room, IssueRscoin)), _END, drawn[-1]],
     "reason notes_outstanding": lambda room: [*draw(room, IssueRscoin), _END, _END],
 }

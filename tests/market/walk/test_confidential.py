@@ -2,7 +2,8 @@
 
 import pytest
 
-from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS, EnterPool, TransferNotes
+from p2pledger.primitives.market.confidential import CONFIDENTIAL_OPERATIONS, EnterPool, PayPoolIncome, TransferNotes
+from p2pledger.primitives.market.rscoin import RedeemRscoin
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
@@ -18,3 +19,14 @@ def test_the_walk_keeps_the_books_of_pools():
     walker.finish()
     assert walker.tally.others["confidential: pools that were added up"] > 10
     assert walker.tally.succeeded["transfer_notes"]
+
+
+@pytest.mark.slow
+def test_the_walk_keeps_the_books_of_held_money():
+    walker = Walker.on("pos", SeededDice.of(2), Tally())
+    for step in range(45):
+        walker.fill(((EnterPool, RedeemRscoin), (PayPoolIncome, RedeemRscoin), KINDS)[step % 3])
+        if step % 9 == 8:
+            walker.pause(2)
+    walker.finish()
+    assert walker.tally.others["segregation: payments that were held"]

@@ -67,7 +67,7 @@ def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web
             continue  # about something that this market does not have, such as a netting cycle
         if path.endswith(("/pool", "/notes")):
             continue  # This market has no confidential pool: see browser/test_pools.py.
-        if path.endswith(("/rscoin", "/rscoin_entries")):
+        if path.endswith(("/rscoin", "/rscoin_entries", "/rscoin_redemption")):
             continue  # This market has no RSCoin: see browser/test_rscoin.py.
         if path.endswith("/restrictions"):
             continue  # This market has no restricted share: see test_companies.py.

@@ -363,6 +363,7 @@ class Services:
         self._books.transfer(day, _BANK, _CENTRAL_BANK, _BASE_MONEY, reserved)
         self._books.pledge(day, 0, _CENTRAL_BANK, _BASE_MONEY, reserved)
         self._ask("PBOC", "rscoin rscoin_monies rscoin_entries", asset=_BASE_MONEY, first=entries)
+        self._ask(BANK, "rscoin_redemption", asset=_BASE_MONEY, account=_BANK, amount=1)
 
     def _orders(self, day: int) -> _Steps:
         """A freeze overnight, which is appealed, and a market-wide stop of six minutes in the evening."""

@@ -55,6 +55,7 @@ from tests.market.walk.books.records import Block, Task, differences
 from tests.market.walk.books.reorganisations import Reorganisations
 from tests.market.walk.books.repos import Repos
 from tests.market.walk.books.restrictions import Restrictions
+from tests.market.walk.books.segregation import segregation
 from tests.market.walk.books.stops import Stops
 from tests.market.walk.confidential import Pools
 from tests.market.walk.cross_ledger import Votes
@@ -211,6 +212,7 @@ class Auditor:
         self._findings += self._pools.block(block)
         self._findings += self._votes.block(block)
         self._findings += self._rscoin.block(block)
+        self._findings += segregation(block, self.counts)
         self._findings += self._restrictions.block(block)
         self._findings += self._stops.block(block)
         self._findings += self._channels.block(block, place.height, sent, outcome)

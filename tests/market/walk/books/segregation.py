@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Holding
+from p2pledger.engine.ledger.tables import AccountFlag, Holding
 from p2pledger.market.conditions.pools import PoolFreeze
+from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.market.confidential import PayPoolIncome, SeizeNote, pool_account
@@ -16,7 +17,7 @@ from p2pledger.primitives.market.rscoin import RedeemRscoin
 from tests.market.walk.books.records import Block, name
 
 
-def segregation(block: Block) -> Iterator[str]:
+def segregation(block: Block, counts: Counter[str]) -> Iterator[str]:
     if block.rules_version < 6:
         return
     for each in block.movements:
@@ -26,12 +27,12 @@ def segregation(block: Block) -> Iterator[str]:
     for act in block.operations:
         if isinstance(act, SeizeNote) and act.spared and _has_frozen_notes(block, act):
             yield f"a clawback freed frozen notes of {name(act.account)}"
-        if isinstance(act, RestrictTransfers) and not block.before.asset(act.asset).flags & AssetFlag.RESTRICTED:
+        if isinstance(act, RestrictTransfers) and not is_restricted(block.before, act.asset):
             moved = {end for each in block.movements if each.asset == act.asset for end in (each.source, each.target)}
             holders = {key[16:] for key, _ in block.before.rows(Holding, act.asset)}
             if any(_is_program(block, each) for each in holders - moved):
                 yield "restrictions strand the shares of a program"
-    yield from _paid_or_owed(block)
+    yield from _paid_or_owed(block, counts)
 
 
 def _is_program(block: Block, account: bytes | None) -> bool:
@@ -45,7 +46,7 @@ def _has_frozen_notes(block: Block, seizure: SeizeNote) -> bool:
     return bool(covering) and not block.has_backlog
 
 
-def _paid_or_owed(block: Block) -> Iterator[str]:
+def _paid_or_owed(block: Block, counts: Counter[str]) -> Iterator[str]:
     """Income and redemption money reach their beneficiary, or are set aside under an obligation to it."""
     due = Counter()
     for act in block.operations:
@@ -56,6 +57,7 @@ def _paid_or_owed(block: Block) -> Iterator[str]:
     for each in block.movements:
         if each.operation in (PayPoolIncome.code, RedeemRscoin.code) and each.cause is not Cause.ORDER:
             due[each.asset, _beneficiary(block, each)] -= each.amount
+            counts["segregation: payments that were held"] += bool(each.target_spot.reference)
     if any(due.values()):
         yield "money that is held for others was neither paid nor owed to them"
 
