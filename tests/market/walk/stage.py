@@ -335,7 +335,8 @@ class Stage:
     def _look(self, before: core.Version, acts: Sequence[Act], changed: Sequence[ChangedRow]) -> None:
         queue = (DueItem.of(row_key) for row_key, _ in rows(before, Table.DUE))
         due = list(takewhile(lambda item: item.time_ms <= self.now_ms, queue))
-        if (stop := current_stop(Books(before))) and stop.until_ms < self.now_ms:
+        stop = current_stop(Books(before))
+        if (stop and stop.until_ms < self.now_ms) or any(item.kind is DueKind.RESUME_TASKS for item in due):
             due += postponed(Books(before))
         # A task may also be scheduled and run within one block.
         ran = self.auditor.ran if self.auditor else ()

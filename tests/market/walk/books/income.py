@@ -96,7 +96,9 @@ class Income:
                 held = [(trade.legs[x.leg], x.amount) for x in trade.units if x.asset == row.terms.asset]
                 action.earmarked[trade.id] = [(leg.deliverer, leg.receiver, units) for leg, units in held]
             owed = [each for each in debts if each.asset == row.terms.asset and each.since_ms < row.record_ms]
-            action.claims += [(each.debtor, each.creditor, each.amount) for each in owed if each.cause is not DebtCause.HELD]
+            action.claims += [
+                (each.debtor, each.creditor, each.amount) for each in owed if each.cause is not DebtCause.HELD
+            ]
 
     def task(self, task: Task) -> Iterator[str]:
         for key, _, row in task.changed(ActionRow) if task.kind is DueKind.REORGANISE else ():
