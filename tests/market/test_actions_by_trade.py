@@ -267,8 +267,8 @@ def novated(world, action):
     house.run(world)
     assert state(world, entered.id).rule == NOVATED
     [side] = [key[49:] for key, _ in world.books.rows(Guarantee) if key[17:49] == ALICE]
-    yield lambda: world.do(SetHold(side, ALICE, False), "alice")
-    assert gains(world) == bought(action, is_firm=True)
+    yield lambda: action == "lapse_of_rights" or world.do(SetHold(side, ALICE, False), "alice")
+    assert gains(world) == bought(action)
     assert (gains(world, "dealer", 0), list(world.books.rows(Guarantee))) == ({}, [])
     world.do([LeaveMarket(each, house.NET) for each in (ALICE, BOB)], "alice", "bob", "dealer")
 

@@ -16,6 +16,9 @@ A locked instruction must settle regardless of other activity. Its deliveries ar
 promised units and prospective holders count toward the limits for everyone else. Settlement fulfils the promise without
 further validation; any other outcome withdraws it.
 
+Nobody chooses the *outturns* of a reorganisation. They reach every holder whatever their holder rules, and from rules
+version 6 on also every party that had a claim on the old units (``Movement.is_outturn``).
+
 From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
 
 * New rules: the holdings are counted in key order, and the sums cover those up to a cursor. Conditions on holders apply
@@ -45,6 +48,7 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.governance import PortHolding
@@ -216,15 +220,22 @@ def _is_coming(row: HolderSum) -> int:
 
 
 def judge(
-    books: Books, place: BlockContext, asset: bytes, holder: bytes, amount: int, giver: bytes | None = None
+    books: Books,
+    place: BlockContext,
+    asset: bytes,
+    holder: bytes,
+    amount: int,
+    giver: bytes | None = None,
+    *,
+    is_outturn: bool = False,
 ) -> None:
     """Whether a holder may come to hold more of an asset: ``ineligible`` or ``holder_limit``, naming the condition.
 
     ``giver`` is the holder from whom it comes (who may cease to be one by that), None where units come into being or
-    into the register. The issuer of the asset always may, and so may who gives to itself.
+    into the register. The issuer of the asset always may, and so may who gives to itself or is owed an outturn.
     """
     rules = books.row(HolderRules, asset)
-    if rules is None or giver == holder:
+    if rules is None or giver == holder or (is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)):
         return
     claims.judge(books, place, asset, holder)
     if holder_of(books, require_asset(books, asset).issuer) == holder:
@@ -246,6 +257,12 @@ def judge(
         share = present.amount + present.promised + amount
         if share * PARTS_PER_MILLION > rules.most_share_ppm * whole:
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
+
+
+def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
+    """Refuse the outturns of an asset to an account that could not have received the asset itself."""
+    if (holder := holder_of(books, receiver)) != holder_of(books, deliverer):
+        claims.judge(books, place, asset, holder)
 
 
 def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
@@ -291,7 +308,8 @@ class HolderGuard:
         if pooled_asset(movement.target):
             return  # The pool's keeper validates the owners of its notes.
         giver = None if movement.source is None else holder_of(books, movement.source)
-        judge(books, place, movement.asset, holder_of(books, movement.target), movement.amount, giver)
+        holder = holder_of(books, movement.target)
+        judge(books, place, movement.asset, holder, movement.amount, giver, is_outturn=movement.is_outturn)
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
         asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount

@@ -37,6 +37,7 @@ from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.cap_table import ExerciseOptions
@@ -208,7 +209,8 @@ class RestrictionGuard:
             raise restricted(asset, "no other register")
         if movement.operation == PortHolding.code:
             return  # The customer is the holder before and after.
-        is_earlier_promise = movement.is_owed and holder_of(books, source) not in row.terms.founders
+        is_owed = movement.is_owed or (movement.is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
+        is_earlier_promise = is_owed and holder_of(books, source) not in row.terms.founders
         if holder_of(books, source) == row.company:
             _require_issuable(books, row, movement)
         elif movement.source_spot.bucket not in (*_UNENCUMBERED, Bucket.SETTLING) or is_earlier_promise:

@@ -6,25 +6,32 @@ All rounding is against the collateral provider.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil
+from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, register_of
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.reorganisations import Change, outturn_since, timed_changes
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = ["Valuation", "is_haircut"]
+
+_LAPSE_PRICE_DAYS: Final = 7
+"""Trading in rights ends some days before their deadline, so their last price may be this old."""
 
 
 def is_haircut(rate: int) -> bool:
@@ -92,3 +99,37 @@ class Valuation:
             return 0
         price = self.price(asset, haircut)
         return min(most, ceil(amount / price)) if price else most
+
+
+def compensation(books: Books, place: BlockContext, change: Change, units: int) -> dict[bytes, int]:
+    """Return what a party owes for subscription rights that lapse while it owes them; nothing for any other change.
+
+    It could sell or exercise them, and its creditor could not. They count at their depository's last price, in the
+    money of the subscription.
+    """
+    terms = change.terms
+    if not terms.price or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return {}
+    register = books.register(register_of(terms.asset))
+    assert register is not None, "the state is broken: an asset without a register"
+    told = Published(books=books, publishers=(register.depository,), greatest_age=_LAPSE_PRICE_DAYS)
+    try:
+        value = Valuation(books, told, terms.money, terms.record_day, is_historic=True).worth(terms.asset, units)
+    except InvalidInput:
+        return {}
+    return {terms.money: value} if value else {}
+
+
+def owed_for(books: Books, place: BlockContext, change: Change, units: int) -> dict[bytes, int]:
+    """Return what replaces a debt of so many units that were at the debtor's disposal."""
+    return change.outturn(units) or compensation(books, place, change, units)
+
+
+def owed_since(books: Books, place: BlockContext, asset: bytes, units: int, time_ms: int) -> Counter[bytes]:
+    """Return what such a debt of a past time has become, by asset."""
+    owed = outturn_since(books, asset, units, time_ms)
+    for record_ms, change in timed_changes(books, asset, time_ms):
+        if change.terms.price:
+            lapsed = outturn_since(books, asset, units, time_ms, record_ms - 1)[asset]
+            owed.update(compensation(books, place, change, lapsed))
+    return owed

@@ -34,6 +34,7 @@ from p2pledger.market.features.contracts.rows import (
     MarginRow,
     end,
     hand_over,
+    is_pledged_outturn,
     pledges_of,
 )
 from p2pledger.market.features.contracts.terms import (
@@ -161,6 +162,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     unpaid = tuple([asset for (debtor, asset), amount in debts.items() if debtor == defaulter and amount > 0])
     if unpaid:
         taken.update({(defaulter, asset): amount for asset, amount in left.items()})
+    outturns = {asset for account, asset in pledged if is_pledged_outturn(books, identifier, account, asset)}
     for (account, asset), amount in taken.items():
         try:
             hand_over(books, place, row, asset, account, amount)
@@ -173,10 +175,11 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         if amount < 0:
             owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
-            owe(books, place, debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier)
+            debt = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
+            owe(books, place, *debt, is_outturn=row.is_outturn(asset))
     for asset, amount in left.items() if unpaid and not is_forfeit else ():
-        creditor = row.other(defaulter)
-        owe(books, place, creditor, defaulter, asset, amount, DebtCause.COLLATERAL, identifier, secures=unpaid)
+        debt = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
+        owe(books, place, *debt, secures=unpaid, is_outturn=asset in outturns)
     return ""
 
 

@@ -310,8 +310,10 @@ def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[
         asset, payer, pledged = each.asset, each.payer, 0
         if each in secured:
             pledged = min(each.total, amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id)))
-        route = payer, FREE_SPOT, row.other(payer), FREE_SPOT
-        rest = Movement(asset, *route, each.total - pledged, Cause.OWNER, 0, purpose, is_owed=True)
+        route, is_outturn = (payer, FREE_SPOT, row.other(payer), FREE_SPOT), row.is_outturn(asset)
+        rest = Movement(
+            asset, *route, each.total - pledged, Cause.OWNER, 0, purpose, is_owed=True, is_outturn=is_outturn
+        )
         try:
             hand_over(books, place, row, asset, payer, pledged, purpose)
             if rest.amount:

@@ -108,8 +108,9 @@ def is_at_fault(books: Books, place: BlockContext, movement: Movement, refusal: 
     assert payee is not None, "a payment has a payee"
     if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return is_short(books, asset, refusal)
+    giver, holder = holder_of(books, payer), holder_of(books, payee)
     try:
-        holders.judge(books, place, asset, holder_of(books, payee), movement.amount, holder_of(books, payer))
+        holders.judge(books, place, asset, holder, movement.amount, giver, is_outturn=movement.is_outturn)
     except Refused:
         return False
     return refusal.reason in _SHORT and not is_blocked(books, asset)

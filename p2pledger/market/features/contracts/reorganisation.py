@@ -15,11 +15,12 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
-from p2pledger.market.conditions.valuation import with_outturns
+from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.contracts.rows import ContractRow, MarginRow, Pledged
 from p2pledger.market.features.contracts.terms import named_assets
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 
 
@@ -32,7 +33,9 @@ def _list_outturns(books: Books, place: BlockContext, change: Change, key: bytes
     """List the outturns before they arrive, so that no valuation, default or end of the contract misses them."""
     if key[65:81] == change.asset:
         for asset in change.others:
-            books.put(Pledged, Pledged.key(key[1:33], key[33:65], asset), Pledged())
+            books.put(
+                Pledged, Pledged.key(key[1:33], key[33:65], asset), Pledged(place.has(Gate.CLAIMS_FOLLOW_OUTTURNS))
+            )
 
 
 def _unlist_empty(books: Books, place: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
@@ -51,7 +54,8 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
         row = replace(row, basis_ms=min(row.basis_ms or basis_ms, basis_ms))
     owed: Counter[bytes] = row.owed_to_by()
     if units := owed.pop(change.asset, 0):
-        owed.update({asset: each if units > 0 else -each for asset, each in change.outturn(abs(units)).items()})
+        outturn = owed_for(books, place, change, abs(units))
+        owed.update({asset: each if units > 0 else -each for asset, each in outturn.items()})
         row = row.owing(place, owed)
     books.put(ContractRow, key, row)
 

@@ -16,6 +16,7 @@ from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.terms import (
     FAULTS,
+    named_assets,
     recorded_progress,
     resumed,
 )
@@ -134,6 +135,10 @@ class ContractRow(PartRow):
                 found[each] += units if amount > 0 else -units
         return found
 
+    def is_outturn(self, asset: bytes) -> bool:
+        """Return whether it pays in an asset only because of a reorganisation."""
+        return bool(self.basis_ms) and asset not in named_assets(self.decoded_terms())
+
     def known_progress(self, books: Books, place: BlockContext) -> bytes:
         """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""
         if self.progress or self.ended_ms or not place.has(Gate.EVENTS_HAPPEN_ONCE):
@@ -179,6 +184,9 @@ class Pledged(PartRow):
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 3
 
+    is_outturn: Annotated[bool, since(6)] = False
+    """Whether a reorganisation of other collateral has put the asset there."""
+
 
 @dataclass(frozen=True, slots=True)
 class MarginRow(PartRow):
@@ -221,6 +229,13 @@ def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, 
     for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
         account, asset = key[33:65], key[65:81]
         yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
+
+
+def is_pledged_outturn(books: Books, identifier: bytes, account: bytes, asset: bytes) -> bool:
+    """Return whether collateral stems from a reorganisation. Version 5 noted that only under a margin agreement."""
+    pledged = books.row(Pledged, Pledged.key(identifier, account, asset)) or Pledged()
+    margin = books.row(MarginRow, MarginRow.key(identifier))
+    return pledged.is_outturn or (margin is not None and any(each.asset == asset for each in margin.received))
 
 
 def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
@@ -268,4 +283,5 @@ def hand_over(
     if amount:
         spot, payee = Spot(Bucket.PLEDGED, row.terms.id), row.other(payer)
         cause = Cause.OWNER if place.has(Gate.COLLATERAL_MEETS_GUARDS) else Cause.SETTLEMENT
-        move(books, place, Movement(asset, payer, spot, payee, FREE_SPOT, amount, cause, 0, purpose))
+        route, is_outturn = (payer, spot, payee, FREE_SPOT), is_pledged_outturn(books, row.terms.id, payer, asset)
+        move(books, place, Movement(asset, *route, amount, cause, 0, purpose, is_outturn=is_outturn))

@@ -1,4 +1,7 @@
-"""A serviced bond follows a split: its terms apply to as many new units as the old ones have become."""
+"""A split changes no debt: a bond's terms and announced payments are restated for the new units.
+
+A dividend or a distribution of rights is no debt. It is declared for each unit of its own record date.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +13,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
     ActionStatus,
+    OpenAction,
     open_actions_of,
     put_action,
     require_action,
@@ -17,6 +21,7 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.corporate_actions.bonds import BondRow
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.reasons import Reason
@@ -42,7 +47,30 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
             put_action(books, terms.id, replace(action, terms=terms))
 
 
+def _restated(books: Books, change: Change, key: bytes) -> ActionRow | None:
+    """Return an issuer's own announcement of interest or principal in new units; None if the action does not change."""
+    action = require_action(books, key[17:49])
+    terms, is_pending = action.terms, action.status is ActionStatus.ANNOUNCED
+    if not change.is_rescaling or not is_pending or action.is_drawn or terms.kind.has_ex_date:
+        return None
+    per = terms.per * change.kept
+    return replace(action, terms=replace(terms, per=per.numerator, amount=terms.amount * per.denominator))
+
+
+def _check_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
+    if (action := _restated(books, change, key)) and max(action.terms.per, action.terms.amount) > U64_MAX:
+        raise Refused(Reason.OVERFLOW, f"the terms of action {key[17:21].hex()} would exceed 64 bits")
+
+
+def _follow_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
+    # A split that began under rules version 5 has passed no check.
+    if (action := _restated(books, change, key)) and max(action.terms.per, action.terms.amount) <= U64_MAX:
+        put_action(books, key[17:49], action)
+
+
 FOLLOWERS: Final = (
     Follower(BondRow, Stage.CHECK, _check, BondRow.prefix),
     Follower(BondRow, Stage.FOLLOW, _follow, BondRow.prefix),
+    Follower(OpenAction, Stage.CHECK, _check_payment, OpenAction.prefix, Gate.CLAIMS_FOLLOW_OUTTURNS),
+    Follower(OpenAction, Stage.FOLLOW, _follow_payment, OpenAction.prefix, Gate.CLAIMS_FOLLOW_OUTTURNS),
 )

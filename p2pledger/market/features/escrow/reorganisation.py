@@ -10,6 +10,8 @@ from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus, give_back
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
 
 
 def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: EscrowRow) -> None:
@@ -20,7 +22,9 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
     for owner in owners:
         contents[change.asset, owner] = 0
         contents |= {(asset, owner): amount for asset, amount in change.in_spot(books, owner, spot).items()}
-    row = row.holding(contents)
+    agreed, row = row.agreed_asset or row.asset, row.holding(contents)
+    if row.asset != agreed and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        row = replace(row, agreed_asset=agreed)
     if row.parts:
         books.put(EscrowRow, key, row)
     else:

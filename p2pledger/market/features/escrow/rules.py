@@ -35,7 +35,7 @@ from typing import Annotated, Any, ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount, require_asset
 from p2pledger.engine.ledger.tables import Table, TableRow
-from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import DAY_MS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue
 from p2pledger.market.conditions.held import holds_on
@@ -114,6 +114,8 @@ class EscrowRow(TableRow):
     claimed_ms: Annotated[int, since(5)] = 0
     preimage: Annotated[bytes, since(5)] = b""
     """The revealed secret. In a closed network the owner may be unable to read the transaction that had it."""
+    agreed_asset: Annotated[bytes, since(6)] = b""
+    """The asset with which it was opened, if an outturn has taken its place."""
 
     @property
     def is_claimed(self) -> bool:
@@ -297,7 +299,10 @@ def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: Esc
 def _deliver(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> None:
     spot, operation = Spot(Bucket.ESCROWED, identifier), FulfilEscrow.code
     for (asset, owner), amount in row.contents.items():
-        move(books, place, Movement(asset, owner, spot, row.beneficiary, FREE_SPOT, amount, Cause.OWNER, operation))
+        if row.agreed_asset:
+            holders.require_entitled(books, place, row.agreed_asset, owner, row.beneficiary)
+        route, is_outturn = (owner, spot, row.beneficiary, FREE_SPOT), asset != (row.agreed_asset or row.asset)
+        move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation, is_outturn=is_outturn))
     books.put(EscrowRow, identifier, row.ended(place, EscrowStatus.FULFILLED))
     unschedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
 

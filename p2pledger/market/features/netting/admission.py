@@ -36,6 +36,7 @@ from p2pledger.market.features.netting.guarantees import novate_within_caps, ren
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee
 from p2pledger.market.features.settlement.closures import moved_on
 from p2pledger.market.features.settlement.credit.usage import committed_to, draw_commitments
+from p2pledger.market.features.settlement.former_legs import outturn_assets
 from p2pledger.market.features.settlement.rows import (
     RULES_VERSION,
     AffirmationRow,
@@ -73,7 +74,7 @@ def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
     if len(trade.legs) > MOST_NETTED_LEGS:
         return False
     try:
-        is_guarded = judge_instruction(books, place, trade.row, trade.legs)
+        is_guarded = judge_instruction(books, place, trade.identifier, trade.row, trade.legs)
     except Refused:
         return False
     if not is_guarded:
@@ -189,7 +190,7 @@ def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> b
     said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]
     holds = sum(each.held for each in said if each is not None)
     try:
-        judge_instruction(books, judged, replace(row, holds=row.holds - holds), trade.legs)
+        judge_instruction(books, judged, trade.identifier, replace(row, holds=row.holds - holds), trade.legs)
     except Refused:
         return False
     return holds > 0 or _is_ordered(books, trade.legs)
@@ -201,7 +202,7 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     # A mark copies the journal, which in a forecast holds the whole cycle.
     is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
     mark = books.mark() if is_reversible and committed_to(books, identifier, row) else None
-    if not _promise(books, cycle.place, legs):
+    if not _promise(books, cycle.place, trade):
         return False
     if not cycle.add(legs):
         withdraw_promises(books, legs)
@@ -220,8 +221,9 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     return True
 
 
-def _promise(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
-    """Counts what legs bring towards the limits of holders. What they take is not deducted: it may be removed."""
+def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
+    """Count a trade's receipts towards the holder limits. Its deliveries are not deducted: it may be removed."""
+    legs, outturns = trade.legs, outturn_assets(books, *trade)
     for index, leg in enumerate(legs):
         if require_asset(books, leg.asset).flags & _COUNTED:
             holder = holder_of(books, leg.taker)
@@ -232,7 +234,9 @@ def _promise(books: Books, place: BlockContext, legs: Sequence[LegRow]) -> bool:
                 )
                 # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
                 # it.
-                holders.judge(books, place, leg.asset, holder, leg.amount, b"\xff" * 32)
+                holders.judge(
+                    books, place, leg.asset, holder, leg.amount, b"\xff" * 32, is_outturn=leg.asset in outturns
+                )
             except Refused:
                 withdraw_promises(books, legs[:index])
                 return False
@@ -294,8 +298,9 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
 
 def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
     """Moves all legs but those in the money, by way of the instruction's spot, so that statements name it."""
-    spot = Spot(Bucket.SETTLING, trade.identifier)
+    spot, outturns = Spot(Bucket.SETTLING, trade.identifier), outturn_assets(books, *trade)
     for leg in trade.legs:
         if leg.asset != money:
             move(books, place, Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, spot, leg.amount, Cause.OWNER, 0))
-            move(books, place, Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, Cause.OWNER, 0))
+            route, is_outturn = (leg.giver, spot, leg.taker, FREE_SPOT), leg.asset in outturns
+            move(books, place, Movement(leg.asset, *route, leg.amount, Cause.OWNER, 0, is_outturn=is_outturn))

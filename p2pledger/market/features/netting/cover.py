@@ -197,7 +197,7 @@ def share_cover(
                 if not part:
                     continue
                 cost += 1
-                if not _may_hold(books, place, asset, debtor, creditor, part):
+                if not _may_hold(books, place, market, asset, debtor, creditor, part):
                     barred.add(creditor)
                     continue
                 passed = Movement(asset, debtor, market.cover_spot, creditor, FREE_SPOT, part, Cause.SETTLEMENT, 0)
@@ -212,10 +212,14 @@ def share_cover(
     return cost
 
 
-def _may_hold(books: Books, place: BlockContext, asset: bytes, debtor: bytes, creditor: bytes, units: int) -> bool:
+def _may_hold(
+    books: Books, place: BlockContext, market: MarketRow, asset: bytes, debtor: bytes, creditor: bytes, units: int
+) -> bool:
     if place.has(Gate.COVER_OBEYS_HOLDER_RULES):
+        giver, holder = holder_of(books, debtor), holder_of(books, creditor)
+        is_outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset)) is not None
         try:
-            holders.judge(books, place, asset, holder_of(books, creditor), units, holder_of(books, debtor))
+            holders.judge(books, place, asset, holder, units, giver, is_outturn=is_outturn)
         except Refused:
             return False
     return True

@@ -18,7 +18,7 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.agreement import close, with_participant
 from p2pledger.market.features.settlement.credit.usage import pass_credit
 from p2pledger.market.features.settlement.fails.parts import pass_consent
-from p2pledger.market.features.settlement.former_legs import FormerLeg, former_legs, put_former_legs
+from p2pledger.market.features.settlement.former_legs import FormerLeg, agreed_legs, former_legs, put_former_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -69,7 +69,7 @@ def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bo
 
 def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
     """As ``is_guaranteed``, by the legs that were agreed: a transformation neither ends a guarantee nor gives one."""
-    agreed = [each.leg for each in former_legs(books, trade.identifier, trade.row) if not each.from_ms]
+    agreed = agreed_legs(books, trade.identifier, trade.row)
     return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
 
 

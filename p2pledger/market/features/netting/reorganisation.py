@@ -10,16 +10,18 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.corporate_actions import require_action
 from p2pledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.valuation import with_outturns
 from p2pledger.market.feature import Busy, Follower, Stage
-from p2pledger.market.features.netting.cover import CoverOutturn, add_debt, haircuts_of
+from p2pledger.market.features.netting.cover import CoverOutturn, Prices, add_debt, haircuts_of
 from p2pledger.market.features.netting.cycles import Net, cycle_id
 from p2pledger.market.features.netting.debts import carry
-from p2pledger.market.features.netting.guarantees import Guarantee, review_guarantee, set_cost
+from p2pledger.market.features.netting.guarantees import Guarantee, replacement_cost, review_guarantee, set_cost
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.contracts import Eligible
 
 
@@ -49,13 +51,20 @@ def _review_cancelled(books: Books, place: BlockContext, change: Change, key: by
 
 
 def _release_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """A side that could not be transformed ends at the cost of its last review."""
+    """A side that could not be transformed ends at its replacement cost of the record date, or else its last one.
+
+    Before rules version 6 it is always the last one, and a member's gain is lost.
+    """
     market, account = books.row(MarketRow, MarketRow.key(key[1:17])), key[17:49]
     if market is not None and _is_cancelled_in(books, key[49:], change.asset):
         set_cost(books, market, account, key[49:], None)
-        if row.cost:
-            add_debt(books, market, account, market.central_counterparty, row.cost)
-            carry(books, place, market, account, market.central_counterparty, row.cost)
+        cost = None
+        if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+            prices = Prices(books, market, require_action(books, change.id).record_ms - 1)
+            cost = replacement_cost(prices, legs_of(books, key[49:]), account)
+        if cost := row.cost if cost is None else cost:
+            add_debt(books, market, account, market.central_counterparty, cost)
+            carry(books, place, market, account, market.central_counterparty, cost)
 
 
 FOLLOWERS: Final = (

@@ -63,7 +63,8 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     if may_use_reserved:
         reserve(books, source, row.asset, -amount)
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
-    payment = Movement(row.asset, *route, amount, Cause.OWNER, operation, purpose, is_owed=not operation)
+    terms = row.asset, *route, amount, Cause.OWNER, operation, purpose
+    payment = Movement(*terms, is_owed=not operation, is_outturn=row.is_outturn)
     if row.cause is DebtCause.HELD:  # Being paid in must not take it past a freeze of all holders.
         require_movable(books, place, payment, has_prior_right=True)
     move(books, place, payment)

@@ -1,4 +1,4 @@
-"""A debt in a reorganised asset becomes debts of its outturns. One in rights that lapse ends with them.
+"""A debt in a reorganised asset becomes debts of its outturns, or of the value of rights that lapse.
 
 The new debts arise before the positions convert, so the debt guard reserves the debtor's outturns as they arrive.
 """
@@ -11,6 +11,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.debts import Collection, collect_at, collection_id, reserve
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import Obligation, claim_income, owe, set_amount
 from p2pledger.primitives.frozen_records import replace
@@ -26,11 +27,11 @@ def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row:
     if row.asset != change.asset:
         return
     identifier = key[1:33]
-    row, outturn = claim_income(books, place, identifier, row), change.outturn(row.amount)
+    row, outturn = claim_income(books, place, identifier, row), owed_for(books, place, change, row.amount)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
     for asset, amount in outturn.items():
         terms = row.cause, row.reference, row.customer
-        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures)
+        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures, is_outturn=True)
 
 
 def _restart_queue(books: Books, place: BlockContext, change: Change, key: bytes, row: Collection) -> None:

@@ -8,7 +8,7 @@ form a queue, oldest first, with one ``Collection`` row and one scheduled task (
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
@@ -26,12 +26,14 @@ from p2pledger.market.conditions.reorganisations import old_units_until_ms
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX, big_bytes
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.fields import added_in
+from p2pledger.primitives.schema.forms import since
 
 
 @added_in(6, "HELD")
@@ -75,6 +77,8 @@ class Obligation(PartRow):
     noted_ms: int = 0
     secures: tuple[bytes, ...] = ()
     is_internal: bool = False
+    is_outturn: Annotated[bool, since(6)] = False
+    """Whether a corporate action has chosen the asset, so that its holder rules do not stop the payment."""
 
     @property
     def is_summed(self) -> bool:
@@ -169,11 +173,13 @@ def owe(
     customer: bytes = b"",
     *,
     secures: tuple[bytes, ...] = (),
+    is_outturn: bool = False,
 ) -> None:
     """Record a debt and schedule its collection. For rules version 5 and later; it never refuses.
 
     The amount is added to an open obligation with the same identifier. An amount of 0 and a debt of an account to
-    itself record nothing. A debt for a ``customer`` of the creditor is always a new obligation.
+    itself record nothing. A debt for a ``customer`` of the creditor is always a new obligation. A debt of an outturn
+    earns the income of the record dates that wait for its reorganisation.
     """
     if amount <= 0 or debtor == creditor:
         return
@@ -194,6 +200,8 @@ def owe(
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:
         row = claim_income(books, place, identifier, row)
+    if is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        row = replace(row, is_outturn=True, since_ms=min(row.since_ms, old_units_until_ms(books, asset, place.time_ms)))
     _change_amount(books, identifier, row, amount)
     reserve(books, debtor, asset)
     # Unlike ``wake``, this moves the task behind the next batch of a corporate action, whose holders rank equally.

@@ -10,7 +10,7 @@ be within the agreed tolerance of the published prices.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from fractions import Fraction
 from math import ceil
 from types import MappingProxyType
@@ -39,6 +39,7 @@ from p2pledger.market.features.repo.rows import (
     RepoStatus,
     debt_of,
     debts_under,
+    outturn_assets,
     put_agreement,
     put_debt,
     put_repo,
@@ -90,7 +91,7 @@ class CloseOutReposRule:
         for account in self.must_sign(books, operation):
             permissions.require(books, place, account, operation.code)
         repos = current_repos(books, place, identifier)
-        pledges = pledges_of(books, row.terms, repos)
+        pledges, outturns = pledges_of(books, row.terms, repos), outturn_assets(books, identifier, repos)
         if operation.agreed:
             require_unordered(books, place, pledges)
         else:
@@ -109,7 +110,7 @@ class CloseOutReposRule:
         put_agreement(
             books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=low, excess=excess), 0
         )
-        _pay(prices, place, operation, pledges, debtor, net_sum)
+        _pay(prices, place, operation, pledges, outturns, debtor, net_sum)
 
 
 def _is_in_default(
@@ -141,7 +142,13 @@ def _prices_obtained(books: Books, place: BlockContext, terms: AgreeRepoTerms, o
 
 
 def _pay(
-    prices: Prices, place: BlockContext, operation: CloseOutRepos, pledges: Sequence[Pledge], debtor: bytes, left: int
+    prices: Prices,
+    place: BlockContext,
+    operation: CloseOutRepos,
+    pledges: Sequence[Pledge],
+    outturns: Collection[bytes],
+    debtor: bytes,
+    left: int,
 ) -> None:
     """Pays the sum as far as it can be paid now, frees all pledges, and writes the rest as a debt."""
     books, money, code = prices.books, operation.money, operation.code
@@ -158,8 +165,8 @@ def _pay(
             taken = min(each.units, ceil(left / price)) if price else 0
         if taken:
             left -= prices.worth(each.asset, taken)
-            spot = Spot(Bucket.PLEDGED, each.reference)
-            move(books, place, Movement(each.asset, debtor, spot, creditor, FREE_SPOT, taken, Cause.OWNER, code))
+            route, is_outturn = (debtor, Spot(Bucket.PLEDGED, each.reference), creditor), each.asset in outturns
+            move(books, place, Movement(each.asset, *route, FREE_SPOT, taken, Cause.OWNER, code, is_outturn=is_outturn))
         release.pledge(each.asset, each.account, each.reference, taken - each.units)
     release.make(books, place)
     if left:  # Below zero it is the change for the last unit taken.

@@ -15,19 +15,21 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import (
     BlockContext,
     Refused,
+    require_asset,
 )
 from p2pledger.market.features.contracts.lateness import is_at_fault
 from p2pledger.market.features.repo.rows import (
     DebtRow,
     Delay,
     RepoRow,
+    outturn_assets,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.business_causes import BusinessCause
-from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Delivery"]
@@ -64,13 +66,13 @@ class Delivery:
 
     def make(self, books: Books, place: BlockContext) -> None:
         """For a transaction: moves everything, or refuses."""
-        for movement in self._movements():
+        for movement in self._movements(books):
             move(books, place, movement)
 
     def attempt(self, books: Books, place: BlockContext) -> Delay | None:
         """For scheduled tasks: move everything, or move nothing and return the cause and who is short."""
         mark, why, short, is_forbidden = books.mark(), "", set(), False
-        for movement in self._movements():
+        for movement in self._movements(books):
             try:
                 move(books, place, movement)
             except Refused as refusal:
@@ -86,21 +88,31 @@ class Delivery:
             short.clear()
         return Delay(why, tuple(sorted(short)))
 
-    def _movements(self) -> Iterator[Movement]:
+    def _outturns(self, books: Books) -> set[bytes]:
+        """Return the assets that neither side has chosen: outturns of collateral, and rights that it has earned."""
+        found: set[bytes] = set()
+        for _, row in self.steps:
+            if isinstance(row, RepoRow):
+                found |= outturn_assets(books, row.agreement, [row])
+            elif require_asset(books, row.money).kind is not AssetKind.MONEY:
+                found.add(row.money)
+        return found
+
+    def _movements(self, books: Books) -> Iterator[Movement]:
         """Releases come first and new pledges last, so the same units can serve both."""
         pledged, code, purpose = sorted(self.pledged.items()), self.operation, Purpose(self)
         for (asset, account, reference), amount in pledged:
             if amount < 0:
                 spot = Spot(Bucket.PLEDGED, reference)
                 yield Movement(asset, account, spot, account, FREE_SPOT, -amount, Cause.RETURN, code, purpose)
-        left = dict(sorted(self.owned.items()))
+        left, outturns = dict(sorted(self.owned.items())), self._outturns(books)
         for asset, giver in left:
             for taken, taker in left:
                 if taken == asset and (amount := min(-left[asset, giver], left[asset, taker])) > 0:
                     left[asset, giver] += amount
                     left[asset, taker] -= amount
-                    route = giver, FREE_SPOT, taker, FREE_SPOT
-                    yield Movement(asset, *route, amount, Cause.OWNER, code, purpose, is_owed=not code)
+                    terms = asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code, purpose
+                    yield Movement(*terms, is_owed=not code, is_outturn=asset in outturns)
         for (asset, account, reference), amount in pledged:
             if amount > 0:
                 spot = Spot(Bucket.PLEDGED, reference)

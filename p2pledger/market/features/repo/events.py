@@ -97,7 +97,7 @@ def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: b
     require_room(0, units)
     more = units - row.units if asset == row.asset else units
     require_eligible(prices.books, place, prices.terms, row.seller, asset, max(0, more))
-    return replace(row, asset=asset, units=units, outturns=())
+    return replace(row, asset=asset, units=units, outturns=(), is_replaced=row.is_replaced and asset == row.asset)
 
 
 class RepriceRepoRule:

@@ -11,7 +11,7 @@ its units are still the ones it had on those dates.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -74,11 +74,17 @@ def is_held_back(books: Books, place: BlockContext, repos: Sequence[RepoRow]) ->
     )
 
 
+def recorded_until_ms(books: Books, place: BlockContext, assets: Iterable[bytes]) -> int:
+    """Return the time up to which the record dates of all these assets have ended."""
+    return min(old_units_until_ms(books, asset, place.time_ms) for asset in assets)
+
+
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
     """Write the debts for record dates that have ended, and return the updated repos.
 
     The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
-    record date that waits for a reorganisation concerns the new units, and counts only for the ``converted`` asset.
+    record date that waits for a reorganisation concerns the new units, so it counts once it has ended. Before rules
+    version 6 it counts in advance, and only for the ``converted`` asset.
     """
     if not books.is_reorganising and is_held_back(books, place, repos):
         return list(repos)
@@ -86,11 +92,13 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], conve
     until_ms = {asset: old_units_until_ms(books, asset, place.time_ms) for asset in actions}
     earned: Counter[tuple[bytes, bytes, bytes, bytes]] = Counter()
     for before in repos:
-        row = before
+        row, noted_ms = before, place.time_ms
+        if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+            noted_ms, converted = recorded_until_ms(books, place, row.collateral), b""
         payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
         is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
         for asset, action in [(each, action) for each in before.collateral for action in actions[each] if is_passed_on]:
-            held, since_ms, last_ms = before.collateral[asset], before.noted_ms, until_ms[asset]
+            held, since_ms, last_ms = before.collateral[asset], before.noted_ms, min(until_ms[asset], noted_ms)
             if asset == converted:
                 since_ms, last_ms = last_ms, place.time_ms
             if action.terms.kind is ActionKind.REDEMPTION:
@@ -102,10 +110,10 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], conve
                     units = min(proceeds, U64_MAX - row.collateral.get(money, 0))
                     # No account holds more money, so the rest cannot be collateral, and is owed at once.
                     owe(books, place, row.buyer, row.seller, money, proceeds - units, DebtCause.REPO, row.id)
-                    row = replace(row.exchanging(asset, {money: units}), noted_ms=place.time_ms)
+                    row = replace(row.exchanging(asset, {money: units}), noted_ms=max(noted_ms, row.noted_ms))
             elif since_ms < action.record_ms <= last_ms:
                 earned[row.agreement, payer, payee, action.terms.id] += held
-                row = replace(row, noted_ms=place.time_ms)
+                row = replace(row, noted_ms=noted_ms)
         if row is not before:
             books.put(RepoRow, RepoRow.key(row.id), row)
         found.append(row)

@@ -2,7 +2,7 @@
 
 A pledge covers what its spot has received. Under a transfer of title, and before the start, the equivalent securities
 are the outturns of the repo's own units, whoever holds them now. A repo that has not started is cancelled if nothing
-replaces its collateral.
+replaces its collateral. A buyer owes the value of rights that lapse while it has the title, or owes them as income.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.reorganisations import Change
-from p2pledger.market.conditions.valuation import with_outturns
+from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
-from p2pledger.market.features.repo.income import caught_up
+from p2pledger.market.features.repo.income import caught_up, recorded_until_ms
 from p2pledger.market.features.repo.rows import (
     AgreementRow,
     DebtRow,
@@ -28,6 +28,7 @@ from p2pledger.market.features.repo.rows import (
     repos_under,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
@@ -53,8 +54,8 @@ def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes,
             converted.append(_equivalent(books, place, change, each))
     for pledges in spots.values():
         converted += _pledged(books, change, pledges)
-    # The repo earns no income of the outturns' past record dates.
-    converted = [replace(each, noted_ms=place.time_ms) for each in converted]
+    before = {each.id: each for each in concerned}
+    converted = [_dated(books, place, before[each.id], each) for each in converted]
     for each in caught_up(books, place, converted, change.asset):
         change.skip(books, RepoRow, RepoRow.key(each.id))
         if each.is_open:
@@ -63,8 +64,19 @@ def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes,
             put_repo(books, place, each)
 
 
+def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
+    """The outturns earn the income of the record dates that have waited for them, and of no earlier ones."""
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return replace(row, noted_ms=place.time_ms)
+    # Other collateral is caught up only as far as the old asset.
+    assets = before.collateral if before.outturns else row.collateral
+    is_replaced = before.is_replaced or row.asset != before.asset
+    return replace(row, noted_ms=recorded_until_ms(books, place, assets), is_replaced=is_replaced)
+
+
 def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow) -> RepoRow:
-    outturn, others = change.outturn(row.collateral[change.asset]), row.collateral | {change.asset: 0}
+    old, others = row.collateral[change.asset], row.collateral | {change.asset: 0}
+    outturn = owed_for(books, place, change, old) if row.is_running else change.outturn(old)
     fitting = {asset: min(units, U64_MAX - others.get(asset, 0)) for asset, units in outturn.items()}
     after = row.exchanging(change.asset, fitting)
     if not row.is_running:
@@ -90,11 +102,11 @@ def _pledged(books: Books, change: Change, rows: Sequence[RepoRow]) -> Iterator[
 def _follow_income(books: Books, place: BlockContext, change: Change, key: bytes, row: DebtRow) -> None:
     """Convert manufactured income that is owed in rights. Outturns in other assets become obligations."""
     if row.money == change.asset:
-        outturn = change.outturn(row.total)
+        outturn = owed_for(books, place, change, row.total)
         kept = outturn.pop(change.asset, 0)
         put_debt(books, row.owing(kept, row.total_units), row.next_ms if kept else 0)
         for asset, amount in outturn.items():
-            owe(books, place, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id)
+            owe(books, place, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id, is_outturn=True)
 
 
 FOLLOWERS: Final = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final
@@ -211,6 +211,8 @@ class RepoRow(PartRow):
 
     is_amended: Annotated[bool, since(5)] = False
     """One of its ``NovatedTerms`` has changed since it was opened. A successor inherits that."""
+    is_replaced: Annotated[bool, since(6)] = False
+    """Whether ``asset`` is itself an outturn of the agreed collateral."""
 
     @property
     def total_owed(self) -> int:
@@ -343,6 +345,12 @@ def require_repo(books: Books, identifier: bytes) -> RepoRow:
 def received_under(books: Books, agreement: bytes) -> tuple[Eligible, ...]:
     row = books.row(AgreementRow, AgreementRow.key(agreement))
     return () if row is None else row.received
+
+
+def outturn_assets(books: Books, agreement: bytes, repos: Iterable[RepoRow]) -> set[bytes]:
+    """Return the assets that reorganisations have put among an agreement's margin, or the collateral of these repos."""
+    own = (asset for row in repos for asset in row.collateral if row.is_replaced or asset != row.asset)
+    return {*own, *(each.asset for each in received_under(books, agreement))}
 
 
 def calendar_under(books: Books, agreement: bytes) -> CalendarRow:

@@ -38,6 +38,17 @@ def former_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[Fo
     return [each for _, each in books.rows(FormerLeg, FormerLeg.prefix(identifier))] if row.transformed_ms else []
 
 
+def agreed_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[LegRow]:
+    """Return the legs before an open instruction's first transformation; none if it has had no transformation."""
+    return [each.leg for each in former_legs(books, identifier, row) if not each.from_ms]
+
+
+def outturn_assets(books: Books, identifier: bytes, row: InstructionRow, legs: Iterable[LegRow]) -> set[bytes]:
+    """Return the assets that only a transformation has brought into an open instruction's legs."""
+    agreed = {leg.asset for leg in agreed_legs(books, identifier, row)}
+    return {leg.asset for leg in legs} - agreed if agreed else set()
+
+
 def put_former_legs(books: Books, identifier: bytes, legs: Iterable[FormerLeg]) -> None:
     for number, each in enumerate(legs):
         books.put(FormerLeg, FormerLeg.key(leg_key(identifier, number)), each)

@@ -38,7 +38,8 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.conditions.reorganisations import changes_since, outturn_since
+from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, owe
 from p2pledger.market.features.settlement.former_legs import FormerLeg, forget_former_legs, former_legs
@@ -50,6 +51,7 @@ from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_claims", "pay_claims"]
@@ -221,8 +223,9 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         return
     if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
         income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
-    for asset, amount in outturn_since(books, action.terms.money, income, action.record_ms).items():
-        owe(books, place, claim.debtor, claim.creditor, asset, amount, DebtCause.MARKET_CLAIM, key[37:69])
+    for asset, amount in owed_since(books, place, action.terms.money, income, action.record_ms).items():
+        terms, is_rights = (DebtCause.MARKET_CLAIM, key[37:69]), action.terms.kind is ActionKind.RIGHTS
+        owe(books, place, claim.debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
     books.put(MarketClaim, key, None)
 
 

@@ -2,7 +2,8 @@
 
     CANCEL    a committed position ends; the units of its open trades stay in it
     RESTATE   limits and minimum quantities are scaled
-    FOLLOW    matched instructions are transformed (``transformation.py``), and all others cancelled
+    FOLLOW    matched instructions are transformed (``transformation.py``), and all others cancelled; a market claim
+              whose record date is still to come counts the new units
 
 No instruction changes before the reorganisation is certain, so an unfunded one cannot undo a trade.
 """
@@ -18,10 +19,11 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions import holders
-from p2pledger.market.conditions.corporate_actions import require_action
+from p2pledger.market.conditions.corporate_actions import ActionStatus, MarketClaim, require_action
 from p2pledger.market.conditions.limits import LimitRow, limit_prefix
 from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.features.settlement.agreement import close
@@ -41,11 +43,13 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
     legs_of,
+    participants_of,
 )
 from p2pledger.market.features.settlement.transformation import obstacle, transform
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import force
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind
@@ -71,7 +75,11 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     elif row.matched is Matched.UNMATCHED:
         problem = "not matched in time"
     else:
-        problem = obstacle(books, identifier, row, outturns, is_firm=_faces_central_counterparty(books, row, legs))
+        is_firm = _faces_central_counterparty(books, row, legs)
+        is_lost = not all(outturns.values()) and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)
+        if is_lost and not _is_buyer_failing(books, identifier, row, {legs[at].giver for at in outturns}):
+            outturns, is_firm = {at: owed_for(books, place, change, legs[at].amount) for at in outturns}, False
+        problem = obstacle(books, identifier, row, outturns, is_firm=is_firm)
     if problem:
         close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")
         return
@@ -81,6 +89,13 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
     _scale_parts(books, identifier, row, legs, change)
     if row.settlement is Settlement.FAILING:
         retry_released(books, place, identifier, row)
+
+
+def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
+    """Return whether the trade fails for lack of money, or by a hold of the buyer, which then bears a lapse."""
+    holding = {account for account, said in participants_of(books, identifier) if said.held}
+    is_buyers = holding.isdisjoint(sellers) and (row.reason is IsoReason.MONY or bool(holding))
+    return row.settlement is Settlement.FAILING and is_buyers
 
 
 def _faces_central_counterparty(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
@@ -141,7 +156,7 @@ def _follow_lock(
         _release(books, place, *side, spot, there[side] - (0 if problem else unchanged[side]))
     if not problem:
         for debt in debts:
-            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id)
+            owe(books, place, *debt, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)
         for at, leg in enumerate(legs):
             for asset, amount in outturns.get(at, {leg.asset: leg.amount}).items():
                 holders.promise(books, asset, leg.taker, amount)
@@ -160,6 +175,14 @@ def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequ
         for key in (PartialConsent.key(account, half) for half in (identifier, row.pair) if half):
             if (consent := books.row(PartialConsent, key)) is not None:
                 books.put(PartialConsent, key, replace(consent, least=min(ceil(consent.least * ratio), U64_MAX)))
+
+
+def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
+    """An ex-dividend buyer passes on the income of the units that its purchase has become by the record date."""
+    action = require_action(books, key[37:69])
+    if action.terms.asset == change.asset and action.status is ActionStatus.ANNOUNCED:
+        units = min(change.units(claim.units), U64_MAX)
+        books.put(MarketClaim, key, replace(claim, units=units) if units else None)
 
 
 def _scaled(units: int, ratio: Fraction) -> int:
@@ -205,4 +228,5 @@ FOLLOWERS: Final[tuple[Follower[Any], ...]] = (
     Follower(PartialConsent, Stage.RESTATE, _scale_consent),
     Follower(LegRow, Stage.FOLLOW, _follow_leg),
     Follower(CommitmentRow, Stage.FOLLOW, _follow_position),
+    Follower(MarketClaim, Stage.FOLLOW, _follow_claim, lambda _: MarketClaim.prefix(), Gate.CLAIMS_FOLLOW_OUTTURNS),
 )

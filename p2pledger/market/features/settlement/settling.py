@@ -29,7 +29,7 @@ version 5 on, in a market with rules for fails, an attempt that only waited in a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final
@@ -57,6 +57,7 @@ from p2pledger.market.features.settlement.fails.parts import Trade, cut_off_part
 from p2pledger.market.features.settlement.fails.penalties import note_fail, note_part
 from p2pledger.market.features.settlement.fails.settings import next_attempt_ms, open_day
 from p2pledger.market.features.settlement.fails.waiting import wait_for_units
+from p2pledger.market.features.settlement.former_legs import agreed_legs, outturn_assets
 from p2pledger.market.features.settlement.market_claims import note_claims
 from p2pledger.market.features.settlement.rows import (
     EXPIRY_BUSINESS_DAYS,
@@ -141,15 +142,19 @@ def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext)
     return settlement_day(calendar, calendar.business_day_from(day), place.as_of_ms, place.rules_version)
 
 
-def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def _judged(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
     """Check the venue and the permissions of senders and deliverers. Return whether any guard applies.
 
     Senders need permission to *instruct* the instruction's total of each asset, and deliverers to *affirm* their own
-    part.
+    part. A transformed trade is checked as it was agreed, because its sides have not chosen the outturns.
     """
+    present = {leg.asset for leg in legs}
+    agreed = (place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and agreed_legs(books, identifier, row)) or legs
     given: dict[tuple[bytes, bytes], int] = {}
     totals: dict[bytes, int] = {}
-    for leg in legs:
+    for leg in agreed:
+        if leg.asset not in present:
+            holders.require_entitled(books, place, leg.asset, leg.giver, leg.taker)
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
         totals[leg.asset] = totals.get(leg.asset, 0) + leg.amount
     makers = (row.by, require_instruction(books, row.pair).by) if row.pair else (row.by,)
@@ -158,10 +163,12 @@ def _judged(books: Books, place: BlockContext, row: InstructionRow, legs: Sequen
     flags = 0
     for account in dict.fromkeys(account for leg in legs for account in (leg.giver, leg.taker)):
         flags |= require_account(books, account).flags
+    for asset in sorted(present - totals.keys()):
+        flags |= require_asset(books, asset).flags
     for asset, amount in totals.items():
         entry = require_asset(books, asset)
         flags |= entry.flags
-        if row.origin is Origin.VENUE and entry.kind is AssetKind.SECURITY:
+        if row.origin is Origin.VENUE and entry.kind is AssetKind.SECURITY and asset in present:
             require_on(books, asset, holder_of(books, row.by))
         for maker in makers:
             permissions.require(books, place, maker, Instruct.code, asset=asset, amount=amount)
@@ -180,11 +187,13 @@ def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) ->
     return calendar, _locked_day(calendar, row, place)
 
 
-def judge_instruction(books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bool:
+def judge_instruction(
+    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+) -> bool:
     """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies."""
     calendar, day = _require_lockable(books, place, row)
     _require_opened(place, row.calendar, calendar.opening_ms(day))
-    return _judged(books, place, row, legs)
+    return _judged(books, place, identifier, row, legs)
 
 
 def lock_instruction(
@@ -195,13 +204,13 @@ def lock_instruction(
     calendar, day = _require_lockable(books, place, row)
     row = with_redemptions(books, place, identifier, row)
     legs = legs_of(books, identifier)
-    guarded = _judged(books, place, row, legs)
+    guarded = _judged(books, place, identifier, row, legs)
     draw_commitments(books, place, identifier, row, operation)
     _reserve(books, place, identifier, legs, operation)
     if guarded:
         # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
         mark = books.mark()
-        _move_legs(books, place, identifier, legs, Cause.OWNER, operation)
+        _move_legs(books, place, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
         books.back_to(mark)
         for leg in legs:
             holders.promise(books, leg.asset, leg.taker, leg.amount)
@@ -252,12 +261,19 @@ def _short_leg(books: Books, legs: Sequence[LegRow], indexes: Sequence[int]) -> 
 
 
 def _move_legs(
-    books: Books, place: BlockContext, identifier: bytes, legs: Sequence[LegRow], cause: Cause, operation: int
+    books: Books,
+    place: BlockContext,
+    identifier: bytes,
+    legs: Sequence[LegRow],
+    cause: Cause,
+    operation: int,
+    outturns: Collection[bytes] = (),
 ) -> None:
     """Move the reserved units to the receivers' free units."""
     spot = Spot(Bucket.SETTLING, identifier)
     for index, leg in enumerate(legs):
-        movement = Movement(leg.asset, leg.giver, spot, leg.taker, FREE_SPOT, leg.amount, cause, operation)
+        route = leg.giver, spot, leg.taker, FREE_SPOT
+        movement = Movement(leg.asset, *route, leg.amount, cause, operation, is_outturn=leg.asset in outturns)
         try:
             require_not_held(books, leg.asset)
             move(books, place, movement)
@@ -317,7 +333,7 @@ def settle_part(
     """Settles so many units of a trade that is not locked, and writes its rest. Refused as ``settle_instruction``."""
     _require_ready(place, row)
     # A limit on the size of a trade is about the whole of it.
-    _judged(books, place, row, trade.legs)
+    _judged(books, place, identifier, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
     books.told.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, place, part, require_instruction(books, part), operation)

@@ -45,7 +45,8 @@ Outturns = Mapping[int, Mapping[bytes, int]]
 def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
     """Return why an instruction cannot be transformed, or nothing.
 
-    A *firm* trade outlives the loss of a delivery: it is irrevocable or guaranteed, so its buyer bears that loss.
+    A *firm* trade outlives the loss of a delivery: its buyer bears that loss, because it is locked or has failed to
+    pay a central counterparty.
     """
     count = row.leg_count + sum(len(each) - 1 for each in outturns.values())
     if not count or not (is_firm or all(outturns.values())):
