@@ -296,6 +296,17 @@ class Busy:
 
 
 @dataclass(frozen=True, slots=True)
+class ElectionFollower:
+    """Lets claims on an account's own units follow its election.
+
+    ``visit``   (books, place, change, account, units): called before these units are exchanged for the elected option.
+                It must not refuse. It may do a bounded part and return True to be called again
+    """
+
+    visit: Callable[[Books, BlockContext, Change, bytes, int], bool]
+
+
+@dataclass(frozen=True, slots=True)
 class NotApplicable:
     """States why a feature has nothing to declare in a field."""
 
@@ -327,7 +338,7 @@ class Feature:
     exposure: Callable[[Reading], Iterable[Receivable]] | NotApplicable
     cash_ladder: Callable[[Reading, set[bytes]], Iterable[CashFlow | UnknownFlows]] | NotApplicable
     retention: tuple[Retention, ...] | NotApplicable
-    reorganisation: tuple[Follower[Any] | Busy, ...] | NotApplicable
+    reorganisation: tuple[Follower[Any] | ElectionFollower | Busy, ...] | NotApplicable
     identifiers: tuple[Identified, ...] = ()
     runs_in_stop: tuple[DueKind, ...] = ()
     """The scheduled tasks that a market-wide stop does not postpone. They move units only under a regulatory order."""

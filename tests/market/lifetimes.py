@@ -50,7 +50,7 @@ DELETED_WHEN_FINISHED = {
     "board": "PostingRow Listed PostingOf Negotiation",
     "restrictions": "Participant Queued OpenSale SaleBy SaleTo",
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
-    "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting",
+    "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting Electing",
     "payments": "Waiting",
     "orders": "OrderOver Seizing Restated DeferredOrder NativeFreeze",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",

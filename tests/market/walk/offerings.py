@@ -160,7 +160,7 @@ def add_ways(ways, before, after, acts, due):
             ways.enter(terms.security, each.account, Bucket.PLEDGED, each.awarded, identifier)
             ways.gains |= {(asset, each.account) for asset in (terms.security, terms.money) if each.paid}
             if each.paid and campaign_of(after, identifier):
-                for asset, amount in due_back(after, row, each.account, each.awarded).assets.items():
+                for asset, amount in due_back(after, row, each, each.awarded).assets.items():
                     ways.leave(asset, each.account, Bucket.FREE, amount)
                     ways.gains.add((asset, terms.by))
         if row.status.has_ended or row.status in (Status.CLOSING, Status.RETURNING):

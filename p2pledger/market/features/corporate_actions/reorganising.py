@@ -43,7 +43,7 @@ from p2pledger.market.conditions.reorganisations import (
     Credit,
     conversion_of,
 )
-from p2pledger.market.feature import Catalogue
+from p2pledger.market.feature import Catalogue, ElectionFollower
 from p2pledger.market.features.corporate_actions.elections import is_frozen, return_election, settle_election
 from p2pledger.market.features.corporate_actions.entitlements import MOVING_COST, READING_COST, cost_of
 from p2pledger.market.features.corporate_actions.followers import run_followers
@@ -97,7 +97,7 @@ def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, referenc
         row = replace(row, cancels_last=True)
     mark = books.mark()
     try:
-        run = _STEPS.get(row.step) or partial(_fund if row.step is Step.FUND else run_followers, catalogue)
+        run = _STEPS.get(row.step) or partial(_STEPS_WITH_FOLLOWERS.get(row.step, run_followers), catalogue)
         row, cost = run(books, place, row)
     except Refused as refusal:
         if row.step not in (Step.CHECK, Step.FUND):
@@ -135,14 +135,17 @@ def _share(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
     return ((seen + units) * part + start) // whole - (seen * part + start) // whole
 
 
-def _exchange_elections(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
+def _exchange_elections(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
     terms, page, seen, tendered = row.terms, _elections(books, place, row), row.seen, sum(row.elected)
     changes = [Change(books, terms, row.circulating, option + 1) for option in range(terms.options)]
     credits: list[Credit] = []
+    followers = [each for each in catalogue.reorganisation if isinstance(each, ElectionFollower)]
     for _, election in page:
         accepted = _share(seen, election.units, min(terms.units or tendered, tendered), tendered)
         change, seen = changes[election.option - 1], seen + election.units
         if row.step is Step.SETTLE_ELECTIONS:
+            if any(each.visit(books, place, change, election.account, accepted) for each in followers):
+                return replace(row, seen=seen - election.units), page_size(place)  # Settled elections are deleted.
             settle_election(books, place, change, election, accepted)
         else:
             credits += change.credits(accepted)[1:]
@@ -256,12 +259,15 @@ def _require_may_buy(books: Books, place: BlockContext, row: Reorganisation) -> 
 
 _STEPS: Final[Mapping[Step, Callable[[Books, BlockContext, Reorganisation], Progress]]] = {
     Step.VET_ELECTIONS: _return_elections,
-    Step.COUNT_ELECTIONS: _exchange_elections,
     Step.COUNT_POSITIONS: _exchange_positions,
-    Step.SETTLE_ELECTIONS: _exchange_elections,
     Step.CONVERT_POSITIONS: _exchange_positions,
     Step.RETURN_ELECTIONS: _return_elections,
     Step.REOPEN: reopen_register,
     Step.RESUME: resume_tasks,
 }
-"""Each of the other steps is a ``Stage``, in which the rows of the features follow. FUND then does its own work."""
+_STEPS_WITH_FOLLOWERS: Final[Mapping[Step, Callable[[Catalogue, Books, BlockContext, Reorganisation], Progress]]] = {
+    Step.COUNT_ELECTIONS: _exchange_elections,
+    Step.FUND: _fund,
+    Step.SETTLE_ELECTIONS: _exchange_elections,
+}
+"""Each of the other steps is a ``Stage``, in which only the rows of the features follow."""

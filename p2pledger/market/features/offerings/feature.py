@@ -32,6 +32,7 @@ OFFERINGS: Final = Feature(
         rows.CampaignRow,
         rows.LeadAsset,
         rows.Allotting,
+        rows.Electing,
     ),
     rules={
         operations.OpenOffering: rules.OpenOfferingRule(),

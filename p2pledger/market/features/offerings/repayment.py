@@ -7,9 +7,9 @@ are not delivered stays set aside. It must not lapse to the issuer, or a founder
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
-from functools import partial
 from math import ceil, floor
 
 from p2pledger.engine.ledger.books import Books
@@ -23,6 +23,7 @@ from p2pledger.market.features.obligations.rows import listed, obligation, reduc
 from p2pledger.market.features.offerings.rows import (
     CampaignRow,
     OfferingRow,
+    Proceeds,
     Subscription,
     free,
     free_all,
@@ -48,9 +49,21 @@ class Dues:
     is_pending: bool = False
 
 
-def _outturns(books: Books, row: OfferingRow, account: bytes, units: int, kept: int) -> Counter[bytes]:
-    """A partial call takes an investor's share of it rounded down or up. The units that it holds show which."""
-    since = partial(outturn_since, books, row.terms.security, time_ms=row.opened_ms)
+def outturns_of(books: Books, row: OfferingRow, stake: Subscription, units: int, kept: int = 0) -> Counter[bytes]:
+    """Return what so many allotted units, less ``kept`` of them, have become through reorganisations and elections.
+
+    A partial call takes an investor's share of it rounded down or up. The units that it holds show which.
+    """
+    account, whole = stake.account, stake.elected_for or 1
+    proceeds = stake.proceeds if stake.elected_for else (Proceeds(row.terms.security, 1, row.opened_ms),)
+
+    def since(allotted: int, round_calls: Callable[[Fraction], int]) -> Counter[bytes]:
+        total = Counter[bytes]()
+        for each in proceeds:
+            share = (2 * each.amount * allotted + whole) // (2 * whole)
+            total.update(outturn_since(books, each.asset, share, each.since_ms, round_calls=round_calls))
+        return total
+
     found = since(units, round_calls=floor)
     is_short = any(books.holding(asset, account).total < found[asset] for asset in found.keys() - {row.terms.money})
     if is_short:
@@ -58,10 +71,10 @@ def _outturns(books: Books, row: OfferingRow, account: bytes, units: int, kept: 
     return found - since(kept, round_calls=ceil if is_short else floor) if kept else found
 
 
-def due_back(books: Books, row: OfferingRow, account: bytes, units: int, kept: int = 0) -> Dues:
+def due_back(books: Books, row: OfferingRow, stake: Subscription, units: int, kept: int = 0) -> Dues:
     """Return what an investor must give for the repayment of so many allotted units, less ``kept`` of them."""
-    dues = Dues()
-    for asset, amount in _outturns(books, row, account, units, kept).items():
+    dues, account = Dues(), stake.account
+    for asset, amount in outturns_of(books, row, stake, units, kept).items():
         if (action := redeeming_action(books, asset)) is None:
             dues.assets[asset] += amount
             continue
@@ -102,7 +115,7 @@ def repay(
     Otherwise a founder could buy the securities, take them over at any price, and so pay itself.
     """
     terms, account, spot, units = row.terms, stake.account, spot_of(identifier), stake.unreturned
-    dues = due_back(books, row, account, units)
+    dues = due_back(books, row, stake, units)
     if dues.is_pending:
         return campaign, stake
     received = min(dues.assets.pop(terms.money, 0), stake.withheld)
@@ -117,7 +130,7 @@ def repay(
         usable[asset] = disposable(books, place, asset, account) - reserved_for_debts(books, place, account, asset)
     kept = units - min([units, *(units * max(0, usable[asset]) // due for asset, due in dues.assets.items())])
     part = Fraction(units - kept, units) if kept else Fraction(1)
-    returned = due_back(books, row, account, units, kept).assets if kept else dues.assets
+    returned = due_back(books, row, stake, units, kept).assets if kept else dues.assets
     deliveries = {asset: returned[asset] for asset in usable if returned[asset]}
     settled, set_off = floor(stake.withheld * part), floor(received * part)
     if not settled or any(amount > usable[asset] for asset, amount in deliveries.items()):

@@ -65,7 +65,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def _claim_task(read: Reading, row: OfferingRow, claim: Subscription) -> str:
-    dues, money = due_back(read.books, row, claim.account, claim.unreturned), row.terms.money
+    dues, money = due_back(read.books, row, claim, claim.unreturned), row.terms.money
     if dues.is_pending:
         return f"claim your repayment of {_amount(read, claim.withheld, money)} once your bonds are redeemed"
     set_off = min(dues.assets.pop(money, 0), claim.withheld)

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
@@ -31,6 +31,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Formed, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 32
@@ -150,12 +151,22 @@ class OfferingRow(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class Proceeds(Formed):
+    """An amount of an asset, in its units after the reorganisations up to ``since_ms``."""
+
+    asset: bytes
+    amount: int
+    since_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Subscription(PartRow):
     """One party's subscription, under its offering and number.
 
     ``bids`` are (rank, quantity), ascending. ``funds`` is the money that it set aside. ``paid`` is its *stake* in a
     campaign, and ``repaid`` the money that it has got back. ``verdict`` was cast when the campaign had ``round``
-    reports. ``withheld`` is a further repayment, which waits for ``unreturned`` of the allotted units.
+    reports. ``withheld`` is a further repayment, which waits for ``unreturned`` of the allotted units. Once the
+    investor has elected for units that it may have to return, ``elected_for`` allotted units have become ``proceeds``.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -176,6 +187,8 @@ class Subscription(PartRow):
     has_left: bool = False
     withheld: int = 0
     unreturned: int = 0
+    elected_for: Annotated[int, since(6)] = 0
+    proceeds: Annotated[tuple[Proceeds, ...], since(6)] = ()
 
     @property
     def stake(self) -> int:
@@ -244,6 +257,20 @@ class Allotting(PartRow):
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 9
+
+
+@dataclass(frozen=True, slots=True)
+class Electing(PartRow):
+    """Under a reorganisation, while one election takes several tasks to reach all of its account's campaigns.
+
+    ``after`` is the last ``Participant`` key that is done, and ``claimed`` the units that the campaigns so far claim.
+    """
+
+    table: ClassVar[Table] = Table.ISSUER_SERVICES
+    kind: ClassVar[int] = 10
+
+    after: bytes = b""
+    claimed: int = 0
 
 
 @dataclass(frozen=True, slots=True)

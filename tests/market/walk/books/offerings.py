@@ -9,10 +9,12 @@ from fractions import Fraction
 from hashlib import sha256
 from math import ceil, floor, gcd
 
-from p2pledger.market.features.offerings.repayment import due_back
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.offerings.rows import OfferingRow, Result, Status, campaign_of, subscriptions
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.offerings import (
     BidRate,
     LeaveCampaign,
@@ -26,8 +28,10 @@ from p2pledger.primitives.market.offerings import (
     VoteInCampaign,
     WithdrawSubscription,
 )
+from p2pledger.primitives.market.reorganisations import Elect, ReorganisationKind
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.market_world import DAY_MS
+from tests.market.walk.books.outturns import is_mandatory
 from tests.market.walk.books.records import scale
 
 
@@ -93,6 +97,8 @@ class _Offering:
     returned: Counter = field(default_factory=Counter)
     left: dict = field(default_factory=dict)
     """The investors that have left, with the percent that was unreleased then."""
+    became: dict = field(default_factory=dict)
+    """By investor whose securities have changed: the assets that they may have become."""
     waivers: set = field(default_factory=set)
     votes: dict = field(default_factory=dict)
     approved: set = field(default_factory=set)
@@ -105,7 +111,7 @@ class _Offering:
 
 class Offerings:
     def __init__(self, counts):
-        self._counts, self._open = counts, {}
+        self._counts, self._open, self._electors = counts, {}, set()
 
     def block(self, block):
         self._moved(block.movements[: block.task_movements])
@@ -120,15 +126,33 @@ class Offerings:
         for act in block.operations:
             yield from self._enter(block.after, act, block.time_ms)
         self._moved(block.movements[block.task_movements :])
+        for key, _, action in block.changed(ActionRow):
+            if action and action.status in (ActionStatus.PAYING, ActionStatus.PAID):
+                self._replace(action.terms, block.after.row(Reorganisation, Reorganisation.key(key[1:33])))
         for identifier, each in list(self._open.items()):
             row = block.after.row(OfferingRow, OfferingRow.key(identifier))
             if not each.is_allotted and row.status >= Status.FUNDED:
                 each.is_allotted = True
                 yield from self._allotted(block.after, identifier, each, row)
             if each.campaign and each.paid:
-                yield from self._released(block.after, each, row)
+                yield from self._released(each)
             if row.status.has_ended:
                 yield from self._ended(block.after, self._open.pop(identifier), row)
+
+    def _replace(self, action, reorganisation):
+        """A redemption or a mandatory action changes everybody's securities, a conversion only those of its electors.
+
+        A tender is a sale.
+        """
+        terms = reorganisation and reorganisation.terms
+        if terms.kind is ReorganisationKind.TENDER if terms else action.kind is not ActionKind.REDEMPTION:
+            return
+        outturns = {terms.money, *(x.asset for x in terms.outturns)} if terms else {action.money}
+        for each in self._open.values():
+            for who in each.paid:
+                assets = each.became.get(who, {each.terms.security})
+                if action.asset in assets and (not terms or is_mandatory(terms) or (terms.id, who) in self._electors):
+                    each.became[who] = assets | outturns
 
     def _has_left(self, books, act):
         """Return whether the operation ended a stake, and did not settle a withheld repayment."""
@@ -153,6 +177,8 @@ class Offerings:
                 if time_ms >= (each.terms.withdraw_until_ms or each.terms.closes_ms):
                     yield "a subscription was withdrawn after the cut-off"
                 del each.bids[each.numbers.pop(act.investor)]
+            case Elect():
+                self._electors.add((act.action, act.by))
             case RevealSecret():
                 self._open[act.offering].secrets += act.secret
             case ReportMilestone():
@@ -206,12 +232,12 @@ class Offerings:
                 each.released += movement.amount
                 self._counts["payouts of campaigns"] += 1
 
-    def _released(self, books, each, row):
+    def _released(self, each):
         """The issuer gets the approved part of each stake, and of the rest only what is waived or set off."""
         unreleased, allowed = 100 - _percent(each, each.approved), 0
         for who, stake in each.paid.items():
             share = Fraction(stake * each.left.get(who, unreleased), 100)
-            allowed += stake - (each.repaid[who] if _may_get_less(books, each, row, who) else share)
+            allowed += stake - (each.repaid[who] if _may_get_less(each, who) else share)
         if each.released > allowed + len(each.left) + len(each.repaid):  # Each share is rounded.
             yield "a campaign has released money that its investors have not approved"
 
@@ -250,12 +276,10 @@ class Offerings:
         for who, stake in each.paid.items():
             missing = Fraction(stake * each.left.get(who, unreleased), 100) - each.repaid[who]
             slack = 2 + len(each.left)  # Each payout and each exit rounds down.
-            if missing <= -slack or (missing >= slack and not _may_get_less(books, each, row, who)):
+            if missing <= -slack or (missing >= slack and not _may_get_less(each, who)):
                 yield "the rest of a campaign was not shared by stake"
             units = each.delivered[who]
-            if (who in each.left or campaign.takes_back) and due_back(books, row, who, units).assets == {
-                each.terms.security: units
-            }:
+            if (who in each.left or campaign.takes_back) and who not in each.became:
                 if each.returned[who] + 2 < Fraction(units * (each.repaid[who] - 1), stake):
                     yield "an investor was repaid, and has kept its securities"
 
@@ -264,10 +288,9 @@ def _percent(each, milestones):
     return each.campaign.upfront_percent + sum(each.campaign.milestones[at - 1].percent for at in milestones)
 
 
-def _may_get_less(books, each, row, who):
-    """Return whether an investor has waived a repayment, or its securities have changed, perhaps into money."""
-    units = each.delivered[who]
-    return who in each.waivers or due_back(books, row, who, units).assets != {each.terms.security: units}
+def _may_get_less(each, who):
+    """Return whether an investor has waived a repayment, or has received money for its securities, which is set off."""
+    return who in each.waivers or each.terms.money in each.became.get(who, ())
 
 
 def _stakes(each):
