@@ -131,7 +131,7 @@ class Auditor:
             self._debts.open = dict(books.rows(Obligation))
             changes = differences(was, self._debts.open)
         movements = [each for each in books.told if isinstance(each, Movement)]
-        task = Task(kind, reference, place.time_ms, before, books, movements, changes, written)
+        task = Task(kind, reference, place.time_ms, before, books, movements, changes, written, place.rules_version)
         self.counts["changes of debts by scheduled tasks"] += len(task.debts)
         with self._containing():
             for book in (self._debts, self._income, self._contracts, self._customers, self._cycles, self._exchange):

@@ -22,7 +22,7 @@ from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.repo.rows import DebtRow, RepoRow
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Matched
+from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, IsoReason, LegRow, Matched
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.walk.books.outturns import Outturns
@@ -132,6 +132,12 @@ class Claims:
                     self.counts[f"reorganisations: cancelled, {key[0]}"] += 1
                     continue
                 self.counts[f"reorganisations: followed, {key[0]}"] += 1
+                if (
+                    key[0] == "trade"
+                    and task.rules_version >= 6
+                    and self._is_paid_for_nothing(task.before, key[1], old)
+                ):
+                    yield f"a trade of {name(old[0].debtor)} goes on without a delivery, and its buyer has not failed"
                 due = self._gains(old, slack)
                 if key[0] == "repo":
                     _redeem_lent_outturns(task.after, due, old, now[key])
@@ -178,6 +184,13 @@ class Claims:
             if each.is_backed and (terms.kind is Kind.PARTIAL_CALL or each.is_shared):
                 slack.update({(*each[:2], asset): most for asset, most in self.outturns.rounding().items()})
         return gains
+
+    def _is_paid_for_nothing(self, books: Books, trade: bytes, claims: list[Claim]) -> bool:
+        """Only a buyer that has locked the trade, lacks the money or holds it back bears the loss of a delivery."""
+        lost = [x for x in claims if x.asset == self.outturns.terms.asset and not self.outturns.replacing(x.amount)]
+        holding = {key[32:] for key, said in books.rows(AffirmationRow, trade) if said.held}
+        has_failed = books.row(InstructionRow, trade).reason is IsoReason.MONY or bool(holding)
+        return any(not each.is_firm and (each.debtor in holding or not has_failed) for each in lost)
 
     def _may_cancel(self, sort: str, claims: list[Claim]) -> bool:
         """Business ends if it was not agreed, or if nothing or too much is left to deliver."""

@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.market_claims import LateLeg
@@ -27,6 +28,7 @@ from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS
+from tests.market.walk.books.outturns import Outturns
 from tests.market.walk.books.records import Block, Task, name
 
 _MAX_WAIT_MS = 35 * DAY_MS
@@ -57,6 +59,8 @@ class Distribution:
     unsettled_ms: int = 0
     """Since when it has waited to be reconciled; 0 if it does not wait."""
     overdue_blocks: int = 0
+    announced: AnnounceAction | None = None
+    """Its terms before a reorganisation that is under way restated them."""
 
     def errors(self) -> dict[bytes, int]:
         """Return what each account lacks of its entitlement. The issuer owes itself nothing."""
@@ -75,6 +79,8 @@ class Income:
     actions: dict[bytes, Distribution] = field(default_factory=dict)
     legs: dict[bytes, list[tuple[int, list[LegRow]]]] = field(default_factory=dict)
     """By transformed trade: its legs for the record dates up to each time, and at last its present legs."""
+    begun_earlier: set[bytes] = field(default_factory=set)
+    """The reorganisations that began before rules version 6."""
 
     def take_registers(
         self, time_ms: int, books: Books, has_ended: Callable[[ActionRow], bool], debts: Iterable[Obligation]
@@ -101,9 +107,8 @@ class Income:
             ]
 
     def task(self, task: Task) -> Iterator[str]:
-        for key, _, row in task.changed(ActionRow) if task.kind is DueKind.REORGANISE else ():
-            if row and key[1:33] in self.actions:  # A split restates the announced payments of a serviced bond.
-                self.actions[key[1:33]].row = row
+        if task.kind is DueKind.REORGANISE:
+            yield from self._reorganise(task)
         if task.kind not in (DueKind.PAY_HOLDERS, DueKind.PAY_CLAIMS):
             return
         for row, change in task.debts:
@@ -121,6 +126,30 @@ class Income:
             if terms.kind is ActionKind.REDEMPTION and action.holders is not None and (errors := action.errors()):
                 del self.actions[task.reference]
                 yield _finding(terms, errors)
+
+    def _reorganise(self, task: Task) -> Iterator[str]:
+        """Claims on a later record date count the new units. A split changes no announced interest or principal."""
+        if task.rules_version < 6:
+            self.begun_earlier.add(task.reference)
+        for key, _, row in task.changed(ActionRow):
+            if row and (action := self.actions.get(key[1:33])):
+                action.announced = action.announced or (action.row.terms if row.terms != action.row.terms else None)
+                action.row = row
+        for _, _, done in task.changed(Reorganised):
+            outturns = Outturns.of(done.terms, task.after, done.circulating)
+            for identifier, action in list(self.actions.items()):
+                terms, was, action.announced = action.row.terms, action.announced or action.row.terms, None
+                if terms.asset != done.terms.asset or action.holders is not None:
+                    continue
+                if done.terms.id in self.begun_earlier and not action.row.is_drawn:
+                    if action.claims:  # Version 5 leaves them in old units.
+                        del self.actions[identifier]
+                    continue
+                self.counts["corporate actions announced before a reorganisation"] += 1
+                action.claims = [(*sides, outturns.replacing(units)[terms.asset]) for *sides, units in action.claims]
+                ratio = 1 if terms.kind in (ActionKind.DIVIDEND, ActionKind.RIGHTS) else outturns.ratio or 1
+                if Fraction(terms.amount, terms.per) * ratio != Fraction(was.amount, was.per):
+                    yield f"a reorganisation has changed what an announced {terms.kind.name.lower()} pays"
 
     def _credit(self, identifier: bytes, payer: bytes, payee: bytes, amount: int, time_ms: int) -> None:
         action = self.actions[identifier]

@@ -19,6 +19,7 @@ from p2pledger.market.history.report import ChangedRow
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
@@ -44,6 +45,7 @@ class Task:
     movements: Sequence[Movement]
     debts: Sequence[tuple[Obligation, int]]
     written: Mapping[Table, Iterable[bytes]]
+    rules_version: int = NEWEST_RULES
 
     def changed(self, kind: Any) -> Iterator[tuple[bytes, Any, Any]]:
         """Yield (key, row before, row after) for the written rows of a kind; None where there is no row."""

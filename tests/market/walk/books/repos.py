@@ -67,14 +67,16 @@ class Repos:
     ) -> Iterator[str]:
         """``needs`` has the most that each side delivers of each asset; ``is_exact`` if none of it is netted."""
         books, assets = task.before, {asset for (_, asset), amount in needs.items() if amount}
-        grace_days = books.row(AgreementRow, AgreementRow.key(agreement)).terms.grace_days
+        terms = books.row(AgreementRow, AgreementRow.key(agreement)).terms
+        grace_days, chosen = terms.grace_days, {terms.money, *(each.asset for each in terms.eligible)}
+        ruled = assets & chosen if task.rules_version >= 6 else assets  # No holder rule stops an outturn.
         for who in now.short:
             is_default = now.is_overdue and not was.is_default_of(who)
             if who in was.short and not is_default:
                 continue
             self.counts["repo defaults" if is_default else "late sides of repos"] += 1
             is_short = any(side == who and may_lack(books, who, asset, most) for (side, asset), most in needs.items())
-            if not is_short and not any(books.asset(each).flags & AssetFlag.HOLDERS for each in assets):
+            if not is_short and not any(books.asset(each).flags & AssetFlag.HOLDERS for each in ruled):
                 yield f"{name(who)} is late under a repo although it could deliver"
             if is_exact and any(is_quarantined(books, each) for each in assets):
                 yield f"{name(who)} is late under a repo during a quarantine"
