@@ -19,7 +19,7 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_room
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
-from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.instruments import circulating, registers_of
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
@@ -362,13 +362,25 @@ class CertificateGuard:
         pass_title(journal, asset, source, target, amount, _NOTES.get(movement.cause, ""))
 
 
-def require_authorised(books: Books, row: ClassRow, more: int) -> None:
-    """Refuse with ``above_authorised`` unless a class has room for its shares, its options and ``more``."""
-    asset = row.terms.asset
-    total = circulating(books, asset) + row.unissued + row.options + more
-    require_room(total, 0)
-    if 0 < row.terms.authorised < total:
-        raise Refused(Reason.ABOVE_AUTHORISED, f"authorised shares of {asset_text(asset)}")
+def require_authorised(
+    books: Books, place: BlockContext, asset: bytes, more: int = 0, *, own_limit_only: bool = False
+) -> None:
+    """Refuse with ``above_authorised`` unless a share's classes have room for its shares, its options and ``more``.
+
+    The share may be a class in several registers. Each limit then holds for all of them together.
+    """
+    registers = registers_of(books, place, asset)
+    classes = {name: row for name in registers if (row := class_of(books, name)) is not None}
+    if not classes:
+        return
+    used = {name: circulating(books, name) + (more if name == asset else 0) for name in registers}
+    for name, row in classes.items():
+        used[name] += row.unissued + row.options
+        require_room(used[name], 0)
+    total = sum(used[name] * unit for name, unit in registers.items())
+    for name, row in classes.items():
+        if (name == asset or not own_limit_only) and 0 < row.terms.authorised * registers[name] < total:
+            raise Refused(Reason.ABOVE_AUTHORISED, f"authorised shares of {asset_text(name)}")
 
 
 class AuthorisedGuard:
@@ -381,5 +393,4 @@ class AuthorisedGuard:
     def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION or movement.operation in _CERTIFIED_BY_RULE:
             return
-        if (row := class_of(books, movement.asset)) is not None:
-            require_authorised(books, row, movement.amount)
+        require_authorised(books, place, movement.asset, movement.amount)

@@ -11,12 +11,13 @@ The asset's flag INACTIVE mirrors the status, so plain transactions need no extr
 from __future__ import annotations
 
 from dataclasses import fields
+from fractions import Fraction
 from typing import ClassVar, Final, Self
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
@@ -39,6 +40,8 @@ __all__ = [
     "is_mirror",
     "judge",
     "outstanding",
+    "registers_of",
+    "require_issuable",
 ]
 
 _ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("accredited_issuers"))
@@ -120,6 +123,34 @@ def outstanding(books: Books, asset: bytes) -> int:
     return sum(other.circulating for name, other in registers if not is_mirror(books, name))
 
 
+def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes, Fraction]:
+    """Return the assets that share an asset's limits on issuance, each with its smallest unit in whole units.
+
+    They are the native securities of one ISIN and one issuer. Another issuer's asset neither uses nor sets a limit.
+    """
+    own = require_asset(books, asset)
+    found = {asset: own}
+    if place.has(Gate.LIMITS_SPAN_REGISTERS) and own.kind is AssetKind.SECURITY and not is_mirror(books, asset):
+        for name, other in books.rows(Asset, asset[:12]):
+            if other.kind is own.kind and same_party(books, other.issuer, own.issuer) and not is_mirror(books, name):
+                found[name] = other
+    return {name: Fraction(1, 10**row.decimals) for name, row in found.items()}
+
+
+def require_issuable(books: Books, place: BlockContext, asset: bytes, more: int) -> None:
+    """Refuse ``more`` units of a security that is in several registers, if the terms in any of them forbid that."""
+    registers = registers_of(books, place, asset)
+    if len(registers) == 1:
+        return
+    total = more * registers[asset] + sum(circulating(books, name) * unit for name, unit in registers.items())
+    for name, unit in registers.items():
+        is_restricted = require_asset(books, name).flags & AssetFlag.RESTRICTED
+        if is_restricted and name != asset and (more or circulating(books, asset)):
+            raise Refused(Reason.TRANSFER_RESTRICTED, f"{asset_text(name)} is restricted: no other register")
+        if (instrument := instrument_of(books, name)) is not None and 0 < instrument.issue_size * unit < total:
+            raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(name)}")
+
+
 def judge(books: Books, asset: bytes) -> Asset:
     """The asset, with which something new may begin; ``unknown_asset`` or ``inactive`` otherwise."""
     row = require_asset(books, asset)
@@ -156,13 +187,15 @@ def _needs_description(books: Books, place: BlockContext) -> bool:
 class IssueGuard:
     """Lets only an accredited issuer issue a described instrument, up to its issue size across all registers.
 
-    asks        when units are issued; under accredited_issuers, a security must be described
-    refuses     not_accredited, above_issue_size
+    asks        when units are issued; under accredited_issuers, a security must be described; a share that is
+                restricted in one register is issued in no other
+    refuses     not_accredited, above_issue_size, transfer_restricted
     """
 
     def judge(self, books: Books, place: BlockContext, movement: Movement) -> None:
         if movement.cause is not Cause.CREATION:
             return
+        require_issuable(books, place, movement.asset, movement.amount)
         instrument = books.row(InstrumentRow, movement.asset)
         row = require_asset(books, movement.asset)
         if instrument is None:

@@ -133,7 +133,7 @@ class SetShareClassRule:
     who may     the asset's issuer
     signed by   the asset's issuer
     needs       a security; at most 32 classes; conversions that end in a class of the same issuer; authorised shares
-                for all its shares and options
+                for all its shares and options, in all registers
     changes     the class and the journal; the asset's flag CERTIFICATED; a task certifies existing holdings
     refuses     (unknown_asset), not_permitted, bad_cap_table_terms, no_share_class, above_authorised
     """
@@ -148,10 +148,9 @@ class SetShareClassRule:
             require_asset(books, operation.converts_to)  # A split of it may be changing this ratio.
         apply_class(journal, operation)
         journal.append(operation)
-        row = require_class(books, asset)
-        require_authorised(books, row, 0)
+        require_authorised(books, place, asset, own_limit_only=True)
         if is_new and circulating(books, asset):
-            put_class(books, replace(row, is_certifying=True))
+            put_class(books, replace(require_class(books, asset), is_certifying=True))
             schedule(books, place.time_ms, DueKind.CERTIFY_HOLDERS, asset.ljust(32, b"\0"))
 
 

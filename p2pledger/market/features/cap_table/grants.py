@@ -346,7 +346,7 @@ class GrantOptionsRule:
         if operation.money:
             require_asset(books, operation.money)
         journal.append(apply_grant(journal, operation))
-        require_authorised(books, journal.share_class(operation.asset), 0)
+        require_authorised(books, place, operation.asset)
         if pool := books.row(PoolRow, pool_key(journal.company, operation.pool)):
             require_pool_covers(pool)
 

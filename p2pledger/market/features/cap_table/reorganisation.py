@@ -111,7 +111,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
     elif not change.kept and row.options:
         part = _assumed_in(books, change, row.company)
         if part is not None:
-            require_authorised(books, require_class(books, part.asset), int(row.options * part.ratio))
+            require_authorised(books, place, part.asset, int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
             is_assumed = not change.parts[1:] and part.ratio >= 1
     if row.options and change.endangers_options and not is_assumed:

@@ -10,16 +10,25 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, Party
 from p2pledger.market.conditions import permissions
-from p2pledger.market.conditions.instruments import Accreditation, InstrumentRow, is_accredited, outstanding
+from p2pledger.market.conditions.certificates import require_authorised
+from p2pledger.market.conditions.instruments import (
+    Accreditation,
+    InstrumentRow,
+    is_accredited,
+    outstanding,
+    require_issuable,
+)
 from p2pledger.market.conditions.lookalikes import NameKind, free_name, require_distinct, take_name
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.venues import Venue, venue_key
 from p2pledger.market.holdings.flags import set_asset_flag
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
     InstrumentStatus,
+    Nature,
     SetStatus,
     SetVenue,
     cfi_is_valid,
@@ -44,7 +53,8 @@ class DescribeRule:
                 currency, name and dates; an issue size not below the outstanding units (in all registers, for a native
                 security); a ticker and a name that cannot be confused with another instrument's
     changes     the description; the flags INACTIVE and PERMISSIONED; the ticker and name are reserved
-    refuses     (unknown_asset), not_permitted, bad_description, above_issue_size, looks_alike
+    refuses     (unknown_asset), not_permitted, bad_description, above_issue_size, looks_alike; for a mirror that
+                becomes native, above_authorised and transfer_restricted
     """
 
     def must_sign(self, books: Books, operation: Describe) -> Iterator[bytes]:
@@ -77,6 +87,10 @@ class DescribeRule:
         )
         if operation.issue_size and outstanding(books, asset) > operation.issue_size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(asset)}")
+        was_mirror = present is not None and present.nature is Nature.MIRROR
+        if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
+            require_issuable(books, place, asset, 0)  # Its units become real without being issued.
+            require_authorised(books, place, asset)
         require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12])
         require_distinct(books, NameKind.INSTRUMENT, row.name, asset[:12])
         if present is None:
