@@ -154,6 +154,7 @@ def rendered() -> str:
         "TRADING_MAX_MATCHES": order_rules.MAX_MATCHES,
         "TRADING_ORDERED_MATCH_COST": order_rules.ORDERED_MATCH_COST,
         "TRADING_MAX_LOCK_MS": order_rules.MAX_LOCK_MS,
+        "TRADING_AUCTION_GRACE_MS": rows.AUCTION_GRACE_MS,
         "TRADING_MAX_ROUNDS": uncrossing.MAX_ROUNDS,
         "TRADING_PAGE_STEPS": uncrossing.PAGE_STEPS,
         "TRADING_REFERENCE_BYTES": trading.MAX_REFERENCE_BYTES,

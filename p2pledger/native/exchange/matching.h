@@ -53,6 +53,13 @@ static inline uint64_t p2l_saturating_add(uint64_t one, uint64_t other)
     return one > UINT64_MAX - other ? UINT64_MAX : one + other;
 }
 
+/* Whether the book's session ended at least `ago_ms` ago, even if its timetable has not caught up. */
+static inline int p2l_is_past_close(const struct p2l_book *book, uint64_t ago_ms)
+{
+    const uint64_t closes_ms = book->terms->closes_ms, time_ms = book->dealings->time_ms;
+    return closes_ms != 0 && closes_ms <= time_ms && time_ms - closes_ms >= ago_ms;
+}
+
 static inline int p2l_has_expired(const struct p2l_book *book, uint64_t expires_ms)
 {
     return expires_ms != 0 && expires_ms < book->dealings->time_ms;

@@ -314,6 +314,8 @@ int p2l_order_enter(struct p2l_exchange *exchange, const struct p2l_order_operat
         return refuse(exchange, P2L_REASON_BOOK_CLOSED, "halted");
     if (book.terms->phase == BOOK_CLOSED || book.terms->phase == BOOK_DELISTED)
         return refuse(exchange, P2L_REASON_BOOK_CLOSED, book.terms->phase == BOOK_CLOSED ? "closed" : "delisted");
+    if (p2l_is_past_close(&book, 0))
+        return refuse(exchange, P2L_REASON_BOOK_CLOSED, "closed");
     if ((reason = require_idle(exchange, &book)) != P2L_REASON_OK)
         return reason;
     if (!book.listing->is_tradable)

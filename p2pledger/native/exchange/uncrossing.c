@@ -246,6 +246,8 @@ static int step(struct p2l_book *book, struct p2l_uncrossing *work)
         begin(work, STAGE_CLEARING, 1);
         return 1;
     }
+    if (p2l_is_past_close(book, TRADING_AUCTION_GRACE_MS))
+        return 0; /* The rule in Python closes the book. */
     return book->listing->is_tradable && (work->stage == STAGE_PRICING ? step_pricing(book, work) : step_matching(book, work));
 }
 

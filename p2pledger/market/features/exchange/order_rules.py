@@ -41,6 +41,7 @@ from p2pledger.market.features.exchange.venue_rules import is_venue_of
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.features.settlement.credit.commitments import Position
 from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK
 from p2pledger.primitives.codec import U64_MAX
@@ -117,6 +118,8 @@ class EnterTradingOrderRule:
             _require_may_sign_for(books, place, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
+        if row.is_past_close(place.time_ms):
+            raise Refused(Reason.BOOK_CLOSED, "closed")
         require_idle(book)
         require_tradable(books, row)
         if asset := asset_being_counted(books, row):
@@ -256,7 +259,8 @@ class CancelTradingOrderRule:
 
     who may     the order's account, or the book's venue
     signed by   by
-    needs       an open order; no locked call, unless the book is halted or the order is a day old
+    needs       an open order; no locked call, unless the book is halted, the market is stopped or the order is a day
+                old
     changes     the order ends, and its reserve moves from escrowed to free
     refuses     unknown_trading_order, trading_order_ended, not_a_participant, block_full, book_closed
     """
@@ -272,7 +276,7 @@ class CancelTradingOrderRule:
         place.effort.is_unusual |= operation.by not in (order.account, book.row.venue)
         if operation.by != order.account and not is_venue_of(books, book.row, operation.by):
             raise Refused(Reason.NOT_A_PARTICIPANT)
-        if not book.row.is_halted:
+        if not (book.row.is_halted or (place.has(Gate.DAY_ORDERS_END_WITH_DAY) and current_stop(books))):
             require_idle(book)
             _require_unlocked(book, order)
         is_own = operation.by == order.account or order.is_by_venue

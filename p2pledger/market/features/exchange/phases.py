@@ -2,7 +2,8 @@
 
 The timetable's task wakes on every day, so that it follows later changes of the calendar. On a day without business
 each entry closes the book. On a half-day, the entries after the cut-off all run at the cut-off. After an outage, the
-missed entries run in their order.
+missed entries run in their order. From rules version 6 on, a session whose close has passed is not made up for: the
+book closes without an auction, unless it has been in its closing call all along.
 
 An entry waits for the book's work, except while the book trades: there each block's orders could bring new work, and
 put the entry off for ever. That work then finishes in the new phase.
@@ -27,6 +28,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, work_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import BookPhase
@@ -36,11 +38,13 @@ DELISTED_MS: Final = 31 * DAY_MS
 """A delisted book outlasts the rows of its finished orders, and every posted draft. An order names only the book, whose
 identifier could otherwise stand for another security by the time that the draft executes."""
 _PAGE: Final = 16
+_CLOSE_SEARCH_DAYS: Final = 8
+"""A book that trades around the clock closes only for a day without business, such as a weekend."""
 _CLOSED_PHASES: Final = (BookPhase.CLOSED, BookPhase.DELISTED)
 _TRADING_PHASES: Final = (BookPhase.CONTINUOUS, BookPhase.BATCH)
 
 
-def change_phase(book: OrderBook, phase: BookPhase) -> None:
+def change_phase(book: OrderBook, phase: BookPhase, *, holds_auction: bool = True) -> None:
     """Enter a phase, and begin the auction or the close that this needs."""
     row = book.row
     if phase is row.phase:
@@ -53,7 +57,8 @@ def change_phase(book: OrderBook, phase: BookPhase) -> None:
         book.books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, book.id), None)
         book.store(replace(book.row, next_day=0))
         _wake_at(book, book.place.time_ms + RETRY_MS)
-    has_collected = row.phase.is_call or row.phase is BookPhase.BATCH
+    _note_close(book)
+    has_collected = holds_auction and (row.phase.is_call or row.phase is BookPhase.BATCH)
     begin(book, next_stage(book, ends_call=has_collected and not phase.is_call and phase is not BookPhase.DELISTED))
 
 
@@ -70,6 +75,7 @@ def start_timetable(book: OrderBook) -> None:
 def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: applies the next entry of a timetable, or deletes a delisted book."""
     book = OrderBook(books, place, reference)
+    _note_close(book)  # The calendar may have changed, or the row may be of an earlier rules version.
     row = book.row
     if row.phase not in _TRADING_PHASES and work_of(book) is not None:
         _wake_at(book, place.time_ms + RETRY_MS)
@@ -84,7 +90,7 @@ def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int
     elif (time_ms := _time_ms(book, row.next_day, row.next_entry)) > place.time_ms:
         _wake_at(book, time_ms)
     else:
-        _apply(book, row.next_day, row.next_entry)
+        _apply(book, row.next_day, row.next_entry, is_missed=0 < _next_close_ms(book) <= place.time_ms)
     return 1
 
 
@@ -115,10 +121,35 @@ def _time_ms(book: OrderBook, day: int, entry: int) -> int:
     return calendar.time_ms(day, min(minute, cut_off) if cut_off < calendar.cut_off_minute else minute)
 
 
-def _apply(book: OrderBook, day: int, entry: int) -> None:
+def _next_close_ms(book: OrderBook) -> int:
+    """Return the time of the first closing entry that has not run yet; 0 if none is near, or before rules version 6."""
+    row = book.row
+    if row.timetable and book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+        calendar = require_calendar(book.books, row.calendar)
+        for day in range(row.next_day, row.next_day + _CLOSE_SEARCH_DAYS):
+            is_business_day = calendar.is_business_day(day)
+            for entry in range(row.next_entry if day == row.next_day else 0, len(row.timetable)):
+                if not is_business_day or row.timetable[entry].phase is BookPhase.CLOSED:
+                    return min(max(1, _time_ms(book, day, entry)), U64_MAX)
+    return 0
+
+
+def _note_close(book: OrderBook) -> None:
+    row, now_ms = book.row, book.place.time_ms
+    if book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+        closes_ms = min(row.closes_ms or now_ms, now_ms) if row.phase in _CLOSED_PHASES else _next_close_ms(book)
+        book.store(replace(row, closes_ms=closes_ms))
+
+
+def _apply(book: OrderBook, day: int, entry: int, *, is_missed: bool = False) -> None:
+    """``is_missed``: the session of this entry has ended by now."""
     row = book.row
     is_business_day = require_calendar(book.books, row.calendar).is_business_day(day)
-    change_phase(book, row.timetable[entry].phase if is_business_day else BookPhase.CLOSED)
+    phase = row.timetable[entry].phase if is_business_day else BookPhase.CLOSED
+    if is_missed and phase is not BookPhase.CLOSED and not (phase.is_call and row.phase.is_call):
+        change_phase(book, BookPhase.CLOSED, holds_auction=False)
+    else:
+        change_phase(book, phase)
     day, entry = (day, entry + 1) if entry + 1 < len(row.timetable) else (day + 1, 0)
     book.store(replace(book.row, next_day=max(day, 0), next_entry=entry))
     _wake_at(book, max(1, _time_ms(book, day, entry)))
@@ -128,5 +159,6 @@ def _wake_at(book: OrderBook, time_ms: int) -> None:
     """Move the timetable's task; 0 deletes it."""
     unschedule(book.books, book.row.next_ms, DueKind.BOOK_TIMETABLE, book.id)
     book.store(replace(book.row, next_ms=min(time_ms, U64_MAX)))
+    _note_close(book)
     if time_ms:
         schedule(book.books, time_ms, DueKind.BOOK_TIMETABLE, book.id)

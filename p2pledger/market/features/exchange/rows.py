@@ -7,7 +7,7 @@ An account's open orders are found by its encumbrances.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import ClassVar
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
@@ -26,7 +26,10 @@ from p2pledger.primitives.market.trading import (
     TradingOrderStatus,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import Formed, since
+
+AUCTION_GRACE_MS: Final = 3_600_000
+"""For so long after the close, a delayed closing auction and work that has begun may still trade."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +117,9 @@ class BookRow(PartRow):
     book has closed, and the sweep of its orders has not begun. The timetable's next entry is number ``next_entry`` of
     ``next_day``, and its task is at ``next_ms``; 0 without one. A delisted book is deleted on ``next_day``, which is 0
     until its orders have ended.
+
+    ``closes_ms`` is the end of the present session, or of the last one while the book is closed; 0 if none is known.
+    It binds even while the timetable's task is late.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
@@ -143,6 +149,10 @@ class BookRow(PartRow):
     next_day: int = 0
     next_entry: int = 0
     next_ms: int = 0
+    closes_ms: Annotated[int, since(6)] = 0
+
+    def is_past_close(self, time_ms: int) -> bool:
+        return 0 < self.closes_ms <= time_ms
 
     def value_of(self, quantity: int, price: int) -> int:
         """Return the money for a quantity at a price. Both are whole multiples, so nothing is rounded."""

@@ -63,6 +63,6 @@ def book_of_terms(books: Books, terms: SetBook, present: BookRow | None, *, has_
         _require(is_same, "the security, the money and quoted_per never change")
         has_same_steps = (row.tick, row.lot) == (present.tick, present.lot)
         _require(has_same_steps or not has_orders, "the tick and the lot change only in an empty book")
-        kept = ("phase", "is_halted", "halt_reason", "must_close", "next_day", "next_entry", "next_ms")
+        kept = ("phase", "is_halted", "halt_reason", "must_close", "next_day", "next_entry", "next_ms", "closes_ms")
         row = replace(row, **{name: getattr(present, name) for name in kept})
     return with_reference_price(row, reference_price)

@@ -16,6 +16,7 @@ freeze arrives between two blocks. The book may then stay crossed, and another r
 ``MAX_ROUNDS`` the rest goes through MATCHING.
 
 An obstacle for the whole book, such as a suspended instrument, halts it instead of cancelling its orders.
+Work that a stop, an outage or a backlog has delayed beyond ``AUCTION_GRACE_MS`` after the close trades no more.
 
 The core runs the same steps (``native/exchange/``): keep both in sync.
 """
@@ -32,6 +33,7 @@ from p2pledger.market.features.exchange.auction_price import offset, price_of
 from p2pledger.market.features.exchange.checks import asset_being_counted, require_may_fill, require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook, Resting
 from p2pledger.market.features.exchange.rows import (
+    AUCTION_GRACE_MS,
     BookRow,
     Front,
     Immediate,
@@ -120,6 +122,9 @@ def _work_for(stage: Stage | None) -> Uncrossing | None:
 
 def _keeps_trading(book: OrderBook) -> bool:
     if book.row.is_halted or book.row.phase is BookPhase.DELISTED:
+        return False
+    if book.row.is_past_close(book.place.time_ms - AUCTION_GRACE_MS):
+        book.store(replace(book.row, phase=BookPhase.CLOSED, must_close=True))
         return False
     try:
         require_tradable(book.books, book.row)

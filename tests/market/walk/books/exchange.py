@@ -22,6 +22,7 @@ from p2pledger.market.features.exchange import rows
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Spot
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
     BookPhase,
@@ -36,7 +37,7 @@ from p2pledger.primitives.market.trading import (
     TradingOrderStatus,
 )
 from p2pledger.primitives.reasons import Reason
-from tests.market.market_world import DAY_MS
+from tests.market.market_world import DAY_MS, HOUR_MS
 from tests.market.walk.books import obstacles
 from tests.market.walk.books.order_book import CALLS, SHUT, Order, OrderBook, Uncrossing
 from tests.market.walk.books.records import Block, Task, name, scale
@@ -57,6 +58,11 @@ def _require(condition: object, finding: str) -> None:
         raise Finding(finding)
 
 
+def _is_late(row: rows.BookRow | None, time_ms: int) -> bool:
+    """Return whether a session has ended an hour ago, or before the timetable has reached its close."""
+    return bool(row and row.is_past_close(time_ms - (0 if 0 < row.next_ms < row.closes_ms else HOUR_MS)))
+
+
 @dataclass
 class Exchange:
     """``changes`` are the phases that this block's tasks set (None: deleted), each after the book's open quantity then.
@@ -72,7 +78,9 @@ class Exchange:
 
     def task(self, task: Task) -> Iterator[str]:
         for key, was, now in task.changed(rows.BookRow):
-            phase = now and now.phase
+            phase, book = now and now.phase, self.books[key[1:33]]
+            if (book.uncrossing or was.phase not in SHUT) and any(_is_late(each, task.time_ms) for each in (was, now)):
+                book.was_halted = True  # The auction of a session that has ended is not owed.
             if phase is was.phase:
                 continue
             if task.kind is DueKind.DELIST_BOOKS:
@@ -227,6 +235,9 @@ class _Replay:
         book = self._idle(act.id)
         is_new, was = book.phase is BookPhase.DELISTED, book.terms
         book.terms, book.reference = act, act.reference_price or book.reference
+        if (was.calendar, was.timetable) != (act.calendar, act.timetable):
+            for order in book.orders.values():
+                order.close_ms = 0
         if is_new:
             book.phase, book.is_halted = BookPhase.CLOSED, False
         if act.timetable and (is_new or (was.calendar, was.timetable) != (act.calendar, act.timetable)):
@@ -264,6 +275,10 @@ class _Replay:
         (lowest, highest), exchange.turns = book.limits(), exchange.turns + 1
         price = act.price or (highest if act.side is Side.BUY else lowest)
         order = Order(act.id, act, price, exchange.turns, self.now_ms)
+        if act.time_in_force is TimeInForce.DAY and self.block.rules_version >= 6:
+            order.close_ms = book.close_after(self.now_ms)
+        is_over = any(0 < each.close_ms <= self.now_ms for each in book.orders.values())
+        _require(not is_over, "a book took an order while it had day orders of an earlier session")
         lot = (book.terms.buy_lot if order.is_bid else 0) or book.terms.lot
         is_sound = lowest <= price <= highest and not price % book.terms.tick and not act.quantity % lot
         _require(is_sound and not order.has_expired(self.now_ms), "an order does not fit its book")
@@ -307,8 +322,9 @@ class _Replay:
 
     def _withdraw(self, book: OrderBook, order: Order, status: TradingOrderStatus) -> None:
         is_locked = book.phase is BookPhase.LOCKED_CALL and self.now_ms - order.entered_ms < DAY_MS
-        _require(not is_locked or book.is_halted or book.was_halted, "an order left a locked call")
-        self._end(book, order, status)
+        is_stopped = self.block.rules_version >= 6 and any(map(current_stop, (self.block.before, self.block.after)))
+        _require(not is_locked or is_stopped or book.is_halted or book.was_halted, "an order left a locked call")
+        self._end(book, order, status, is_screened=not is_stopped)
         self._count(f"orders {status.name.lower()} by request")
 
     def _seizures(self) -> None:
@@ -350,6 +366,7 @@ class _Replay:
         self.exchange.counts["exchange: fills of 2^60 or more"] += max(quantity, value) >= 2**60
         for order in bid, ask:
             _require(not order.has_expired(self.now_ms), "an expired order traded")
+            _require(not 0 < order.close_ms <= self.now_ms - HOUR_MS, "a day order traded after its day")
             self._require_free_to_fill(book, order, quantity, price)
             order.filled, order.value = order.filled + quantity, order.value + int(value)
             if not order.rest:

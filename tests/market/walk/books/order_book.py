@@ -8,6 +8,7 @@ from fractions import Fraction
 from math import floor
 
 from p2pledger.primitives.market.trading import AuctionRule, BookPhase, EnterTradingOrder, SetBook, Side
+from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 _HALF = Fraction(1, 2)
@@ -17,7 +18,10 @@ CALLS = (BookPhase.CALL, BookPhase.LOCKED_CALL)
 
 @dataclass(eq=False)
 class Order:
-    """``turn`` is its place in time. ``value`` is the money that its fills have paid or brought."""
+    """``turn`` is its place in time. ``value`` is the money that its fills have paid or brought.
+
+    ``close_ms`` is the end of a day order's session, if a timetable without a calendar tells it.
+    """
 
     id: bytes
     terms: EnterTradingOrder
@@ -26,6 +30,7 @@ class Order:
     entered_ms: int
     filled: int = 0
     value: int = 0
+    close_ms: int = 0
 
     @property
     def account(self) -> bytes:
@@ -102,6 +107,12 @@ class OrderBook:
             return tick, greatest
         low, high = (floor(self.reference * (1 + sign * rate) / tick + _HALF) * tick for sign in (-1, 1))
         return min(max(tick, low), greatest), min(max(tick, high), greatest)
+
+    def close_after(self, time_ms: int) -> int:
+        """Return the next close of a timetable that has no calendar, or 0."""
+        minutes = [each.minute for each in self.terms.timetable if each.phase is BookPhase.CLOSED]
+        times = [(time_ms // DAY_MS + day) * DAY_MS + minute * 60_000 for day in (0, 1) for minute in minutes]
+        return 0 if self.terms.calendar else min((each for each in times if each > time_ms), default=0)
 
     def split(self, ratio: Fraction) -> None:
         """Divide the prices, and round them half up to at least one tick."""
