@@ -34,6 +34,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
 from p2pledger.market.conditions.corporate_actions import is_record_date_overdue, require_action
+from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.reorganisations import (
     closed_before,
     conversion_of,
@@ -194,6 +195,7 @@ class _Run:
         self.faults: list[Fault] = []
 
     def _post(self, books: Books) -> None:
+        reserve_returned(books, self._place, books.told)
         books.post(self._branch)
         self.told += books.told
 

@@ -282,9 +282,9 @@ def test_scheduled_trades_do_not_pass_a_debtors_receipts_on() -> None:
     assert (world.free("bob", BOND), world.free("carol", BOND), debts(world)) == (1_040, 0, [])
 
 
-def test_released_units_are_collected_but_not_reserved() -> None:
-    """Settlement frees committed units for an instant, and must find them there."""
+def test_under_version_5_released_units_are_collected_but_not_reserved() -> None:
     world = founded()
+    world.rules_version = 5
     world.do(Lock(ALICE, CASH, 50_000, CAROL), "alice")
     owed(world, (ALICE, DAVE, 500))
     retry(world)

@@ -3,15 +3,16 @@
 Collection is a scheduled task (``features/obligations/``), so other transactions and tasks can run between the arrival
 of units and their collection. Until then the units are *reserved*: the debtor may use only those above its debts.
 
-Units that return from the debtor's own encumbrance start a collection too, but are not reserved before it. Settlement
-frees committed units for an instant, and the trade has the prior right to them. Escrowed units are reserved at
-once: the debtor could cancel an offer or a trading order, and pass them on in the same transaction.
+Units that return from the debtor's own encumbrance are reserved when that operation or task ends (before rules version
+6, at the next collection). Within it they may serve a prior right: settlement frees committed units for an instant, and
+a repo its collateral. Escrowed units are reserved at once, or a replaced trading order could pass them on.
 
 An account has the flag INDEBTED while it has a ``Payable`` row. Its other assets stay on the bulk path.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -22,6 +23,7 @@ from p2pledger.market.conditions.held import disposable
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import object_id
@@ -114,6 +116,14 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
         units = max(0, units if change is None else min(units, row.reserved + change))
         if units != row.reserved:
             books.put(Payable, key, replace(row, reserved=units))
+
+
+def reserve_returned(books: Books, place: BlockContext, told: Iterable[object]) -> None:
+    """After an operation or a task: reserve the units that it has returned to debtors, and has not used itself."""
+    if place.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
+        for item in told:
+            if isinstance(item, Movement) and item.target and item.target == item.source:
+                reserve(books, item.target, item.asset)
 
 
 class DebtGuard:

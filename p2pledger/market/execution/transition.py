@@ -59,6 +59,7 @@ from p2pledger.engine.ledger.rules_in_force import require_known
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
+from p2pledger.market.conditions.debts import reserve_returned
 from p2pledger.market.conditions.membership import require_may_sign
 from p2pledger.market.containment import (
     BULK_OPERATIONS,
@@ -483,7 +484,9 @@ def _execute_operations(
             if budget is not None:
                 taken = budget.take(books, operation, taken, place.rules_version)
             try:
+                told_before = len(books.told)
                 RULES[type(operation)].execute(books, operation, place)
+                reserve_returned(books, place, books.told[told_before:])
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
                     require_registers_open(books, place, operation)  # A mix of old and new units may be the cause.

@@ -15,6 +15,7 @@ from math import ceil, floor
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.market.conditions.debts import Payable
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.features.netting.cover import Debt
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
@@ -59,6 +60,7 @@ class Debts:
             yield from self._transactions(block)
         yield from self._clearing(block)
         yield from _penalties(block)
+        yield from _unreserved_returns(block)
 
     def _transactions(self, block: Block) -> Iterator[str]:
         left, unpaid = Counter({key: row.amount for key, row in self.open.items()}), Counter()
@@ -116,6 +118,15 @@ class Debts:
             if self.claims[key] > _MAX_BLOCKS:
                 del self.claims[key]
                 yield f"nobody collects the clearing claim of {name(key[49:])} on {name(key[17:49])}"
+
+
+def _unreserved_returns(block: Block) -> Iterator[str]:
+    """A debtor that has got units back is never free to use them before its debts are covered."""
+    returned = {(each.target, each.asset) for each in block.movements if each.cause is Cause.RETURN}
+    for who, asset in returned if block.rules_version >= 6 and not block.converted else ():
+        row = block.after.row(Payable, Payable.key(who, asset))
+        if row and row.reserved < min(block.after.holding(asset, who).free, int.from_bytes(row.total)):
+            yield f"{name(who)} could pass on units that have returned to it, ahead of its creditors"
 
 
 def _uncarried(claim: Debt) -> int:
