@@ -31,7 +31,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account,
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
-from p2pledger.market.conditions.parties import accounts_of, party_of
+from p2pledger.market.conditions.parties import live_accounts_of, party_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import programs_last
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
@@ -199,7 +199,8 @@ def _serve(
         # A quantity over a party is one over all of its accounts together: they are looked at together.
         party = party_of(books, accounts[0])
         assert party is not None, "the state is broken: an order over a party reaches an account of nobody"
-        accounts = list(accounts_of(books, party))
+        # A finished program that is listed apart holds whatever the live accounts leave uncovered.
+        accounts = list(dict.fromkeys(chain(live_accounts_of(books, party), accounts)))
     if len(accounts) > 1:
         listed = {item[:3] for item in over}
         for other, named in product(accounts, (asset, EVERY_ASSET)):

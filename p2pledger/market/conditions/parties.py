@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import fields
+from hashlib import sha256
+from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -24,8 +26,10 @@ __all__ = [
     "Owner",
     "PartyAccount",
     "accounts_of",
+    "finished_prefix",
     "has_role",
     "holder_of",
+    "live_accounts_of",
     "party_named",
     "party_of",
     "require_party",
@@ -112,8 +116,23 @@ def roles_in_force(books: Books, party: Party) -> tuple[str, ...]:
     return others if others != party.roles and powers_need_votes(books) else party.roles
 
 
+def finished_prefix(party: bytes) -> bytes:
+    """Return the prefix in PARTY_ACCOUNTS of a party's finished programs that no longer count against its limits."""
+    return sha256(b"finished programs" + party).digest()
+
+
 def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
-    """The accounts that belong to a party: first itself, then those registered, in order."""
+    """Yield ``live_accounts_of``, and then the party's other finished programs, up to ``MOST_ACCOUNTS`` in all."""
+    room = MOST_ACCOUNTS
+    for account in live_accounts_of(books, party):
+        room -= 1
+        yield account
+    for key, _ in islice(books.rows(PartyAccount, finished_prefix(party)), max(0, room)):
+        yield key[32:]
+
+
+def live_accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
+    """Yield the accounts that count against a party's limits: first itself, then those registered, in order."""
     if party_of(books, party) == party:
         yield party
     for key, _ in books.rows(PartyAccount, party):

@@ -8,13 +8,14 @@ trade, from which debts could follow. The guard stops any other rule that lets a
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.engine.ledger.tables import AccountFlag, PartRow, Table
 from p2pledger.market.conditions.pools import require_no_pool_account
 from p2pledger.market.holdings.movement import Movement
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
 from p2pledger.primitives.reasons import Reason
 
@@ -22,9 +23,28 @@ _PROGRAM: Final = int(AccountFlag.PROGRAM)
 _OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
 
 
+@dataclass(frozen=True, slots=True)
+class ProgramRow(PartRow):
+    """Under a program: what a run needs to know. It stays, like the account. Only a finished program has an heir."""
+
+    table: ClassVar[Table] = Table.PROGRAMS
+    kind: ClassVar[int] = 0
+
+    party: bytes
+    rules_version: int
+    slots: int
+    used_slots: int = 0
+    heir: bytes = b""
+
+
 def is_program(books: Books, account: bytes) -> bool:
     row = books.account(account)
     return row is not None and bool(row.flags & _PROGRAM)
+
+
+def is_finished_program(books: Books, account: bytes) -> bool:
+    row = books.row(ProgramRow, ProgramRow.key(account))
+    return row is not None and bool(row.heir)
 
 
 def require_no_program(books: Books, account: bytes) -> None:

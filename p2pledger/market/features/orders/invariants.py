@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import NOBODY, Account, AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus, name_of
-from p2pledger.market.conditions.parties import party_of
+from p2pledger.market.conditions.parties import PartyAccount, finished_prefix, holder_of, party_of
 from p2pledger.market.holdings.buckets import Spot, amount_in
 from p2pledger.primitives.market.buckets import Bucket
 
@@ -58,9 +58,14 @@ def check_orders(version: Readable) -> list[str]:
     everybody = {key[32:48] for key, row in over.items() if key[:32] == NOBODY}
     for account, data in rows(version, Table.ACCOUNTS):
         reached = account in own or party_of(books, account) in wide
-        if bool(Account.decode(data).flags & AccountFlag.ORDERED) != reached:
+        if bool(Account.decode(data).flags & AccountFlag.ORDERED) != reached and not _is_listed_apart(books, account):
             findings.append(f"account {account.hex()} is {'not ' if reached else ''}flagged")
     for asset, data in rows(version, Table.ASSETS):
         if bool(Asset.decode(data).flags & AssetFlag.ORDERED) != (asset in everybody):
             findings.append(f"asset {asset.hex()} is {'not ' if asset in everybody else ''}flagged")
     return findings
+
+
+def _is_listed_apart(books: Books, account: bytes) -> bool:
+    """The flag of such a finished program may be out of date. A sweep, its only way to pay, sets it first."""
+    return books.row(PartyAccount, finished_prefix(holder_of(books, account)) + account) is not None

@@ -14,6 +14,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Table
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.held import parts_to_hold
 from p2pledger.market.conditions.orders import (
     EVERY_ASSET,
@@ -309,8 +310,8 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
     if order.party or order.account:
         subject, all_accounts = subject_of(order)
         if all_accounts:
-            under = accounts_under(books, subject)
-            if quantity < EVERYTHING and len(under) > MAX_ACCOUNTS_TOGETHER:
+            accounts_under(books, subject)
+            if quantity < EVERYTHING and count_accounts(books, place, subject) > MAX_ACCOUNTS_TOGETHER:
                 raise Refused(Reason.ORDER_TOO_WIDE)
         is_staked = place.spec.engine in ("pos", "dpos") and place.has(Gate.FROZEN_MONEY_CANNOT_STAKE)
         if is_staked and not order.asset and not order.takes and Bucket.FREE in order.buckets:

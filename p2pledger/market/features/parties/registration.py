@@ -10,13 +10,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party
 from p2pledger.market.conditions import holders, orders, permissions
+from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.lookalikes import NameKind, free_name, owner_of, require_distinct, take_name
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     Owner,
     PartyAccount,
-    accounts_of,
     has_role,
     holder_of,
     powers_need_votes,
@@ -167,7 +167,7 @@ class RegisterAccountRule:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
         require_fitting(books, operation)
         # An order over a party must be able to reach all that it has.
-        if (count := sum(1 for _ in accounts_of(books, owner))) >= MOST_ACCOUNTS:
+        if (count := count_accounts(books, place, owner)) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
         if owner != account:
             require_free_to_register(books, account)

@@ -8,22 +8,9 @@ from typing import ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.programs import ProgramRow as ProgramRow
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
-
-
-@dataclass(frozen=True, slots=True)
-class ProgramRow(PartRow):
-    """Under a program: what a run needs to know. It stays, like the account. Only a finished program has an heir."""
-
-    table: ClassVar[Table] = Table.PROGRAMS
-    kind: ClassVar[int] = 0
-
-    party: bytes
-    rules_version: int
-    slots: int
-    used_slots: int = 0
-    heir: bytes = b""
 
 
 @dataclass(frozen=True, slots=True)

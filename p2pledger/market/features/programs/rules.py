@@ -13,12 +13,12 @@ from p2pledger.engine.ledger.gas import MAX_EVENT_BYTES_PER_PARTY
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule
 from p2pledger.engine.ledger.tables import Account, AccountFlag, Table
 from p2pledger.market.conditions import orders, permissions
+from p2pledger.market.conditions.account_counts import count_accounts
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
     Owner,
     PartyAccount,
-    accounts_of,
     holder_of,
     require_party,
 )
@@ -42,6 +42,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import AccountKind, Tier
@@ -89,7 +90,7 @@ class DeployProgramRule:
         if accounts_at(books, address_of(program)):
             raise Refused(Reason.IDENTIFIER_USED)
         _reserve(books, party, 1, operation.slots)
-        if (count := sum(1 for _ in accounts_of(books, party))) >= MOST_ACCOUNTS:
+        if (count := count_accounts(books, place, party)) >= MOST_ACCOUNTS:
             raise Refused(Reason.PROGRAM_LIMIT, f"a party has at most {MOST_ACCOUNTS} accounts")
         orders.require_room_for_account(books, place, party, count)
 
@@ -225,6 +226,8 @@ class SweepProgramRule:
         permissions.require(books, place, operation.by, operation.code)
         if require_program(books, program).heir != operation.by:
             raise Refused(Reason.NOT_PERMITTED, "only the heir of a finished program sweeps it")
+        if place.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
+            orders.refresh_account(books, program)  # An order over its party flags only those that ``accounts_of`` has.
         amount = operation.amount or disposable(books, place, asset, program)
         route = program, FREE_SPOT, operation.by, FREE_SPOT
         permissions.require(books, place, program, Transfer.code, asset=asset, amount=amount)
