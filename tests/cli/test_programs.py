@@ -174,6 +174,16 @@ def test_verify_finds_other_code_and_a_lying_abi(run, ledger, file):
     assert not ledger.verify_program(ledger.deploy_program("broker-1", other, [CNY]).made).ok
 
 
+def test_verify_accepts_the_first_autocallable_with_a_warning(run, ledger):
+    ledger.publish_price("CCDC", "INDEX", "4000").check()
+    terms = ["broker-2", CNY, "100", "0", "CCDC", "INDEX", "100%", "70%", ["today+3"]]
+    for name, warnings in (("autocallable_1", 1), ("autocallable", 0)):
+        ledger.deploy_program("broker-1", TEMPLATE_FOLDER / f"{name}.vy", terms).check()
+        found = json.loads(run("program", "verify", name, "--json"))
+        assert (found["ok"], len(found["warnings"])) == (True, warnings)
+    assert "WARNING: it stems from the first template" in run("program", "verify", "autocallable_1")
+
+
 def test_a_finished_program_keeps_its_events_and_pays_its_heir(run, ledger):
     terms = "broker-2", "CCDC", CNY, "5", "1d"
     escrow = ledger.deploy_program("broker-1", template("escrow"), terms, allow=f"5 {CNY}").check().made

@@ -67,7 +67,7 @@ def verify(
 ) -> None:
     """Compile a program's source, and compare it with the deployed code and the published ABI.
 
-    It prints the constructor's arguments. Exit code 1 if anything differs.
+    It prints the constructor's arguments, and warns of a template with a known fault. Exit code 1 if anything differs.
     """
     from p2pledger.client.api.program_calls import verified
     from p2pledger.client.api.program_files import program_named
@@ -81,9 +81,11 @@ def verify(
     (found, viewed), _ = query.read(ask)
     if query.as_json:
         values = {"ok": found.ok, "differences": found.differences, "arguments": plain_value(found.arguments)}
-        emit("p2pledger.program_verification/1", {**state_of(viewed), **values})
+        emit("p2pledger.program_verification/1", {**state_of(viewed), **values, "warnings": found.warnings})
     else:
         print("\n".join(f"DIFFERS: {each}" for each in found.differences) or "verified: the program is this source")
+        for warning in found.warnings:
+            print(f"WARNING: {warning}")
         if found.arguments:
             print(table(("argument", "value"), [(name, value_text(each)) for name, each in found.arguments.items()]))
     if not found.ok:

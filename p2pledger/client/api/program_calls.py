@@ -38,7 +38,15 @@ from p2pledger.client.api.program_results import (
     Verification,
 )
 from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.programs.compiler import COMPILER, Compiled, compile_file, compile_source, place_text, source_line
+from p2pledger.client.programs.compiler import (
+    COMPILER,
+    Compiled,
+    compile_file,
+    compile_source,
+    known_faults,
+    place_text,
+    source_line,
+)
 from p2pledger.client.programs.interface import Entry
 from p2pledger.client.programs.values import Arguments, Coder, Event, allowances_of, amount_of, signature_text
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -356,4 +364,4 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
         differences.append("the published source is another one")
     if abi and interface_of(abi) != compiled.interface:
         differences.append("the published ABI has other functions, units or lines than this source")
-    return Verification(tuple(differences), arguments or {})
+    return Verification(tuple(differences), arguments or {}, known_faults(compiled.source))

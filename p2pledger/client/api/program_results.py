@@ -157,10 +157,14 @@ class Simulation:
 
 @dataclass(frozen=True, slots=True)
 class Verification:
-    """A comparison of a program with a source. ``arguments`` are those of its constructor."""
+    """A comparison of a program with a source. ``arguments`` are those of its constructor.
+
+    ``warnings`` name known faults of the source. They do not affect ``ok``.
+    """
 
     differences: tuple[str, ...]
     arguments: Mapping[str, Any]
+    warnings: tuple[str, ...] = ()
 
     @property
     def ok(self) -> bool:

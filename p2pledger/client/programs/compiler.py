@@ -38,6 +38,8 @@ from p2pledger.primitives.text.parsers import parse_json
 VYPER_VERSION: Final = "0.4.3"
 COMPILER: Final = f"vyper {VYPER_VERSION}"
 TEMPLATES: Final = ("blank", "escrow", "autocallable", "revenue_share")
+SUPERSEDED: Final = ("autocallable_1",)
+"""Templates of earlier releases. They stay compiled, so that a copy can be deployed and verified without a compiler."""
 TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
 _TIMEOUT_S: Final = 120
 _ASSET: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
@@ -61,6 +63,21 @@ def template(name: str) -> Compiled:
     """Return a template as it is shipped. Raises InvalidInput ``unknown_template``."""
     if name not in TEMPLATES:
         raise InvalidInput(f"there is no template {name!r}", hint=suggestion(name, TEMPLATES), code="unknown_template")
+    return _shipped(name)
+
+
+def known_faults(source: bytes) -> tuple[str, ...]:
+    """Return a warning for each faulty template from which a source stems, changed or not."""
+    if b"def _follow_price(" in source and b"final_price(" not in source:
+        warning = (
+            "it stems from the first template autocallable. A merger or spin-off ends such a note at the price of the "
+            "day before the record date, and skips an observation on that date. The present template corrects this"
+        )
+        return (warning,)
+    return ()
+
+
+def _shipped(name: str) -> Compiled:
     shipped = parse_json(read_bounded(TEMPLATE_FOLDER / f"{name}.json"))
     source = read_bounded(TEMPLATE_FOLDER / f"{name}.vy")
     return Compiled(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact(shipped))
@@ -70,7 +87,7 @@ def compile_file(path: str | os.PathLike[str]) -> Compiled:
     """Compile a file, and name it by its stem. Raises InvalidInput ``no_file``, or as ``compile_source``."""
     path = Path(path)
     source = _normalised(read_input(path))
-    for shipped in map(template, TEMPLATES):
+    for shipped in map(_shipped, (*TEMPLATES, *SUPERSEDED)):
         if shipped.source == source:
             return Compiled(path.stem, source, shipped.bytecode, shipped.abi)
     return compile_source(source, path.stem)

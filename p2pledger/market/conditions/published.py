@@ -21,17 +21,18 @@ from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.needed import first_kept_day
-from p2pledger.market.conditions.reorganisations import Involved, lineage, timed_changes
+from p2pledger.market.conditions.reorganisations import Change, Involved, lineage, timed_changes
 from p2pledger.market.contracts.decimals import ONE, number_of
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.observed import Observed, UnnamedValue
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
-__all__ = ["Published", "PublishedValue", "published_key"]
+__all__ = ["Published", "PublishedValue", "first_voiding", "published_key"]
 
 ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _LAST_DAY: Final = 2**32 - 1
@@ -71,6 +72,17 @@ def newest_value(books: Books, series: bytes, day: int) -> PublishedValue | None
     return next((row for _, row in books.rows(PublishedValue, PublishedValue.prefix(series), after)), None)
 
 
+def first_voiding(books: Books, assets: list[bytes], day: int) -> tuple[int, int] | None:
+    """Return the time and the record date of the first reorganisation that has voided these assets' prices of a day."""
+    changes = (each for asset in assets for each in timed_changes(books, asset, day * DAY_MS))
+    found = ((at_ms, each.terms.record_day) for at_ms, each in changes if each.terms.record_day >= day and _voids(each))
+    return min(found, default=None)
+
+
+def _voids(change: Change) -> bool:
+    return not change.is_rescaling and change.terms.kind is not ReorganisationKind.PARTIAL_CALL
+
+
 def name_digest(name: str) -> bytes:
     return hashlib.sha256(name.encode()).digest()
 
@@ -91,6 +103,8 @@ class Published(Observed):
     """Prices of assets are for their units as they were at this time; 0: as they are now."""
     money: str = ""
     """The name of the money in which prices of assets are quoted."""
+    until_ms: int = U64_MAX
+    """Reorganisations from this time on are disregarded."""
 
     def value(self, code: str, moment: int, term: str) -> int:
         """The newest value up to the day of a moment. InvalidInput ``not_observed`` if none is young enough."""
@@ -166,11 +180,15 @@ class Published(Observed):
                 raise _not_observed(code, day, term)
             for record_ms, change in timed_changes(books, asset, row.day * DAY_MS):
                 record_day = change.terms.record_day
-                if record_day < row.day or (0 < basis_ms < record_ms and day <= record_day):
+                if (
+                    record_day < row.day
+                    or record_ms >= self.until_ms
+                    or (0 < basis_ms < record_ms and day <= record_day)
+                ):
                     continue
                 if change.is_rescaling:
                     value *= change.kept**power
-                elif change.terms.kind is not ReorganisationKind.PARTIAL_CALL:
+                elif _voids(change):
                     raise _not_observed(code, day, term)
         return value
 

@@ -117,6 +117,7 @@ class Gate(Enum):
     DAY_ORDERS_END_WITH_DAY = 6, "A day order ends with its trading day, also during a stop or an outage."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding that returns to a debtor pays its creditors first."
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
+    FINAL_PRICES = 6, "A program can read the last prices of a security before a merger or a spin-off."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, compile_source, template
+from p2pledger.client.programs.compiler import SUPERSEDED, TEMPLATE_FOLDER, TEMPLATES, compile_file, compile_source
 
 
 def recompiled(name):
@@ -12,9 +12,9 @@ def recompiled(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", TEMPLATES)
+@pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED])
 def test_a_shipped_template_is_what_its_source_compiles_to(name):
-    assert template(name) == recompiled(name)
+    assert compile_file(TEMPLATE_FOLDER / f"{name}.vy") == recompiled(name)
 
 
 if __name__ == "__main__":

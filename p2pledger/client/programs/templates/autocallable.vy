@@ -11,10 +11,12 @@
         Without a price for the date, the first one of the next five days counts, and then the last one before.
         After an outage of the network, the publisher first gets a day to supply a missing price.
         If the underlying is named after an asset, a split or a stock dividend adjusts the strike.
-        A merger or a spin-off ends the note at the last price, as at maturity but without a coupon.
+        A merger or a spin-off ends the note after the observations up to its record date. It repays as at maturity,
+        at the last price up to that date, but without a coupon. Before rules version 6 the ledger voids these prices,
+        and the note ends at the last one that it has read.
         A refused payment to the investor is tried again daily. After the last one, the issuer becomes the heir.
 @custom:units notional, coupon, amount, owed, redemption: money; strike, last_price, price: price;
-        trigger, barrier: rate; dates, date, schedule, offer_ends: time
+        trigger, barrier: rate; dates, date, schedule, offer_ends, record_date: time
 """
 
 interface Ledger:
@@ -77,6 +79,7 @@ last_day: uint256
 waits_until: uint256  # For the prices that an outage has kept out.
 is_subscribed: public(bool)
 has_ended: public(bool)
+record_date: public(uint256)  # Of the merger or spin-off that ends the note.
 observations: public(uint256)
 coupons_earned: public(uint256)
 owed: public(uint256)  # Due to the investor, and not paid yet.
@@ -158,7 +161,15 @@ def wake():
             if block.timestamp >= offer_ends or not is_comparable:
                 self._end("lapsed", 0)
         elif not is_comparable:
+            if self.record_date == 0:
+                self.record_date = self._final_price(self.last_day, self.last_day)[2]
+                if self.record_date != 0:
+                    extcall Ledger(LEDGER).wake_at(block.timestamp + 1)
+                    return
             self._end("reorganised", self._redemption(self.last_price))
+        elif self.record_date != 0 and self.record_date < self.dates[self.observations]:
+            if block.timestamp >= max(self.record_date + DAY, self.waits_until):
+                self._end("reorganised", self._redemption(self.last_price))
         elif self._observe() and not self.has_ended:
             self._try_owed()
             extcall Ledger(LEDGER).wake_at(block.timestamp + 1)  # After a delay, the next date may be due too.
@@ -184,11 +195,33 @@ def schedule() -> DynArray[uint256, MAX_DATES]:
 @internal
 @view
 def _price(time: uint256) -> (uint256, uint256):
-    """Return the latest price up to a day, for today's units, and its day. The day is 0 if there is none."""
+    """Return the latest price up to a day, for today's units, and its day. The day is 0 if there is none.
+
+    After a merger or a spin-off, the prices and the units are those up to its record date.
+    """
     price: int256 = 0
     day: uint256 = 0
-    price, day = staticcall Ledger(LEDGER).price(publisher, underlying, time)
+    record_date: uint256 = self.record_date
+    if record_date == 0:
+        price, day = staticcall Ledger(LEDGER).price(publisher, underlying, time)
+    else:
+        price, day, record_date = self._final_price(time, record_date)
     return convert(max(0, min(price, MAX_PRICE)), uint256), day
+
+
+@internal
+@view
+def _final_price(time: uint256, since: uint256) -> (int256, uint256, uint256):
+    """Return a price as it was before a merger or a spin-off, its day, and the record date. Older rules give zeros."""
+    selector: Bytes[4] = method_id("final_price(address,string,uint256,uint256)")
+    data: Bytes[228] = concat(selector, abi_encode(publisher, underlying, time, since))
+    is_answered: bool = False
+    answer: Bytes[96] = b""
+    is_answered, answer = raw_call(LEDGER, data, max_outsize=96, is_static_call=True, revert_on_failure=False)
+    if not is_answered:
+        assert len(answer) > 0, "out of gas"  # A caller must not end the note by starving this call.
+        return 0, 0, 0
+    return abi_decode(answer, (int256, uint256, uint256))
 
 
 @internal
@@ -230,6 +263,8 @@ def _observe() -> bool:
             break
         if block.timestamp < self.waits_until:
             return False
+        if date + delay * DAY == self.record_date:
+            break
 
     self.observations += 1
     earned: uint256 = 0

@@ -18,7 +18,7 @@ from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Tabl
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.programs import require_no_program
-from p2pledger.market.conditions.published import Published, assets_named
+from p2pledger.market.conditions.published import Published, assets_named, first_voiding
 from p2pledger.market.conditions.reorganisations import Involved, lineage, outturn_since
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.features.programs.alarms import outage_of, set_wake_up, waiting_key, wake_up_of
@@ -39,6 +39,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import ADDRESS_BYTES
@@ -146,6 +147,8 @@ class Host:
     def _answer(self, call: _Call) -> tuple[bool, int, bytes]:
         self._gas, self._used, savepoint = call.gas, 0, None
         function = _FUNCTIONS.get(call.data[:4])
+        if function is not None and function.gate is not None and not self._place.has(function.gate):
+            function = None
         try:
             self._charge(READ_GAS if function is None else function.gas)
             if function is None or len(call.data) < 4 + 32 * function.words:
@@ -237,9 +240,24 @@ class Host:
         return _word(require_asset(self.books, _asset(call, 0)).decimals)
 
     def price(self, call: _Call) -> bytes:
-        publisher, name = self._account(call, 0), _text(call, 1)
-        day = min(_number(call, 2, MAX_TIME) * 1_000, self._place.time_ms) // DAY_MS
-        published = Published(books=self.books, publishers=(publisher,), greatest_age=day)
+        return self._price(self._account(call, 0), _text(call, 1), self._day(call, 2))
+
+    def final_price(self, call: _Call) -> bytes:
+        """Return ``price`` as it was before the first merger or spin-off since a day, and the record date of that."""
+        publisher, name, day = self._account(call, 0), _text(call, 1), self._day(call, 2)
+        since_day, assets = self._day(call, 3), [each for each in assets_named(name) if self.books.asset(each)]
+        for asset in assets:
+            self._charge_history(asset, since_day * DAY_MS)
+        if (voiding := first_voiding(self.books, assets, since_day)) is None:
+            return ZERO * 3
+        record_ms, record_day = voiding
+        return self._price(publisher, name, min(day, record_day), record_ms) + _word(record_day * DAY_MS // 1_000)
+
+    def _day(self, call: _Call, index: int) -> int:
+        return min(_number(call, index, MAX_TIME) * 1_000, self._place.time_ms) // DAY_MS
+
+    def _price(self, publisher: bytes, name: str, day: int, until_ms: int = U64_MAX) -> bytes:
+        published = Published(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
         found = published.newest(name, day)
         for asset in assets_named(name) if found else ():
             if found is not None and self.books.asset(asset) is not None:
@@ -305,6 +323,7 @@ class _Function(NamedTuple):
     words: int
     gas: int
     writes: bool
+    gate: Gate | None = None
 
 
 SYSTEM_FUNCTIONS: Final = {
@@ -315,6 +334,7 @@ SYSTEM_FUNCTIONS: Final = {
     "allowance(bytes16)": _Function(Host.allowance, 1, READ_GAS, False),
     "decimals(bytes16)": _Function(Host.decimals, 1, READ_GAS, False),
     "price(address,string,uint256)": _Function(Host.price, 3, PRICE_GAS, False),
+    "final_price(address,string,uint256,uint256)": _Function(Host.final_price, 4, PRICE_GAS, False, Gate.FINAL_PRICES),
     "outturn(bytes16,uint256,uint256,bytes16)": _Function(Host.outturn, 4, PRICE_GAS, False),
     "wake_at(uint256)": _Function(Host.wake_at, 1, SCHEDULE_GAS, True),
     "outage()": _Function(Host.outage, 0, SCHEDULE_GAS, False),
