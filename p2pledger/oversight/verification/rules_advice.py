@@ -16,6 +16,19 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import P2PLedgerError
 
 _ANSWER_S: Final = 20.0
+RISKS: Final = {
+    Gate.EVENTS_IN_DATE_ORDER: "After a stop or an outage, dividends and votes can be wrong, and conversions lapse.",
+    Gate.ONE_COMMIT_POINT: "A merger can take shares for money that is blocked, or cancel rights and then lapse.",
+    Gate.CLAIMS_FOLLOW_OUTTURNS: "Claims on split or merged shares can be paid in the wrong amount, or not at all.",
+    Gate.SEGREGATED_ASSETS: "Money that is held for customers can pay the debts of its keeper, or be stranded.",
+    Gate.RETURNED_FUNDING_PAYS_DEBTS: "A debtor can take back funding or collateral, and move it past its creditors.",
+    Gate.LIMITS_SPAN_REGISTERS: "A company can dilute its investors beyond its limits through a second register.",
+    Gate.DAY_ORDERS_END_WITH_DAY: "After a stop or an outage, a day order can trade days later at its old price.",
+    Gate.WAITING_ACTIONS_STAY_LOCAL: "One stuck reorganisation can hold up other securities and regulators' orders.",
+    Gate.ONLY_LIVE_PROGRAMS_COUNT: "Regulators cannot freeze an amount of a party that has deployed 256 programs.",
+    Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
+}
+"""What a network risks without a gate, the gravest first."""
 
 
 def rules_check(directory: Path | None) -> dict[str, Any] | None:
@@ -30,6 +43,7 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
     if first < NEWEST_RULES:
         version, found, activated = trio.run(_in_force, directory, first)
     missing = [gate.description for gate in Gate if not gate.applies(version)]
+    risks = [risk for gate, risk in RISKS.items() if not gate.applies(version)]
     advice = ""
     if missing:
         how = (
@@ -38,18 +52,21 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
             if Gate.VOTED_PARAMETERS.applies(version)
             else "activate each later version with 'p2pledger network rules propose'"
         )
-        risk = "" if Gate.FAULTS_ARE_CONTAINED.applies(version) else "a fault in one rule can stop every node, and "
+        halts = "" if Gate.FAULTS_ARE_CONTAINED.applies(version) else "a fault in one rule can stop every node, and "
+        others = [each for each in Gate if not each.applies(version) and each not in RISKS]
         advice = "\n".join(
             [
-                f"Under version {version} {risk}known wrong results remain.",
-                f"    Version {NEWEST_RULES} corrects or adds:",
-                *(f"    - {sentence}" for sentence in missing),
+                f"Under version {version} {halts}known wrong results remain:",
+                *(f"    - {risk}" for risk in risks),
+                f"    Version {NEWEST_RULES} removes these risks. It also corrects or adds:",
+                *(f"    - {gate.description}" for gate in others),
                 "    Install this release on every node before the activated version begins."
                 if activated
                 else f"    To upgrade, install this release on every node, then {how}.",
             ]
         )
-    return {"name": "rules", "ok": True, "warning": bool(missing), "found": found, "advice": advice, "missing": missing}
+    check = {"name": "rules", "ok": True, "warning": bool(missing), "found": found, "advice": advice}
+    return {**check, "missing": missing, "risks": risks}
 
 
 def retention_check(directory: Path | None) -> dict[str, Any] | None:
