@@ -91,7 +91,7 @@ SINGLE = {
     "entries from a number on (cap_table/test_certificates.py)": "cap_table_journal",
     "the network's or a market's settings": "capacity fail_rules money_supply netting readers retirement rulebook",
     "at most ten matches": "contracts_named identifiers",
-    "the operations in the question": "explain shortages signers",
+    "the operations in the question": "explain present_terms shortages signers",
     "the accounts in the question": "venue_standing",
 }
 """The views that need no cursor, by their subject."""

@@ -59,10 +59,17 @@ def propose(
     name: Annotated[str, typer.Option("--name", help="The other network's name on this ledger.")],
     by: SignerOption,
     trust_period: Annotated[
-        str, typer.Option("--trust-period", metavar="DURATION", help="The link lapses after so long without a header.")
-    ] = "14d",
-    max_open: Annotated[int, typer.Option("--max-open", min=1, help="The most open earmarks.")] = 10_000,
-    max_per_party: Annotated[int, typer.Option("--max-per-party", min=1, help="The same for one party.")] = 1_000,
+        str | None,
+        typer.Option(
+            "--trust-period", metavar="DURATION", help="The link lapses after so long without a header; at first 14d."
+        ),
+    ] = None,
+    max_open: Annotated[
+        int | None, typer.Option("--max-open", min=1, help="The most open earmarks; at first 10,000.")
+    ] = None,
+    max_per_party: Annotated[
+        int | None, typer.Option("--max-per-party", min=1, help="The same for one party; at first 1,000.")
+    ] = None,
     caps: Annotated[
         list[str] | None,
         typer.Option("--cap", metavar="ASSET=AMOUNT", help="The most earmarked at once; only capped assets then pass."),
@@ -71,18 +78,26 @@ def propose(
     on: OnOption = "",
     directories: DirectoriesOption = None,
     as_json: JsonOption = False,
+    no_caps: Annotated[bool, typer.Option("--no-caps", help="Remove the caps of the link that is renewed.")] = False,
 ) -> None:
     """Propose a link to another network, or renew one. The other network must vote a link back.
+
+    A renewal keeps the limits that it does not name. Any --cap replaces all of the link's caps.
 
     \b
     Example: p2pledger link propose cash.description --name cash --by CCDC -d securities
     """
     from p2pledger.client.api.expiry import duration_ms
 
-    if not (period_ms := duration_ms(trust_period)):
-        raise InvalidInput(f"{trust_period!r} is not a duration", hint="Write it like 14d", code="usage")
-    other, capped = _described(file, genesis_hash), pairs_of("--cap", caps, "ASSET=AMOUNT")
-    limits = {"trust_period_s": period_ms // 1_000, "max_open": max_open, "max_per_party": max_per_party}
+    if caps and no_caps:
+        raise InvalidInput("--cap and --no-caps exclude each other", hint="Leave one out", code="usage")
+    limits = {limit: value for limit, value in (("max_open", max_open), ("max_per_party", max_per_party)) if value}
+    if trust_period is not None:
+        if not (period_ms := duration_ms(trust_period)):
+            raise InvalidInput(f"{trust_period!r} is not a duration", hint="Write it like 14d", code="usage")
+        limits["trust_period_s"] = period_ms // 1_000
+    other = _described(file, genesis_hash)
+    capped = pairs_of("--cap", caps, "ASSET=AMOUNT") if caps or no_caps else None
 
     async def work(linked: LinkedLedgers) -> ProposalLine:
         return await linked.propose_link(_own(linked, on, other), other, by=by, name=name, caps=capped, **limits)

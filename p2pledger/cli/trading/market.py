@@ -26,6 +26,7 @@ from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import Sending, finish
+from p2pledger.client.api.amendments import note_on_omitted_terms, with_present_terms
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -179,6 +180,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
     if lists:
         epilog = f"A list option may be repeated, and its items add up. {epilog}"
+    epilog = f"{note_on_omitted_terms(operation)} {epilog}".lstrip()
     if operation == "set_book":
         epilog = f"The defaults are those of a new book. A listed book keeps the terms that are not given. {epilog}"
     single.command(name, help=_for_terminal(inspect.cleandoc(kind.__doc__ or ""), kind), epilog=epilog)(command(run))
@@ -268,7 +270,7 @@ def send_operation(
             if not operation.legs:
                 raise InvalidInput("the instruction has no legs", hint="Give --legs, or --leg-count", code="usage")
             operation = replace(operation, leg_count=len(operation.legs))
-        return operation, names
+        return await with_present_terms(client, operation, given), names
 
     if draft is not None:
 

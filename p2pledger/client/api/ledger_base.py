@@ -12,6 +12,7 @@ from functools import cache, lru_cache, partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
+from p2pledger.client.api.amendments import with_present_terms
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, Intent
 from p2pledger.client.api.expiry import with_expiry
@@ -315,7 +316,8 @@ class LedgerBase:
         if name == "transfer" and (transfer := _plain_transfer(plain, names)):
             return transfer
         plain, names = await completed(self.client, names, name, plain)
-        return operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
+        operation = operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
+        return await with_present_terms(self.client, operation, plain)
 
     @checked
     async def holdings(self, who: str, *, at: str | int = "", confidential: bool = False) -> Holdings:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from inspect import Parameter, Signature, getdoc, signature
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
+from p2pledger.client.api.amendments import note_on_omitted_terms
 from p2pledger.primitives.notation.descriptions import expected, meant
 from p2pledger.primitives.notation.operations import may_be_left_out
 from p2pledger.primitives.notation.values import NAMES
@@ -53,7 +54,7 @@ class Market(Operations[_T]):
         if name == ZONED:
             told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
         operation.__name__ = operation.__qualname__ = name
-        operation.__doc__ = "\n\n".join([getdoc(kind) or "", "\n".join(told)])
+        operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(name), "\n".join(told)]))
         implied = IMPLIED.get(name, ("", ""))[1].split()
         is_optional = {field.name: may_be_left_out(kind, field) or field.name in implied for field in kind.form}
         fields = [

@@ -16,12 +16,13 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View
 from p2pledger.market.features.retention.views import explained
-from p2pledger.market.overview import directory, holdings, identifiers, settled, shortages, tasks
+from p2pledger.market.overview import amendments, directory, holdings, identifiers, settled, shortages, tasks
 from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import NotEntitled, Reader, Tells
 from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.responses.amendments import MAX_OPERATION_BYTES
 from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES
 from p2pledger.primitives.responses.views import MAX_RESPONSE_BYTES, pack
 from p2pledger.primitives.schema.fields import (
@@ -63,6 +64,7 @@ _ALL: Final = (
     View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
     View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
     View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
+    View("present_terms", amendments.present_terms, (Blob("operation", 1, MAX_OPERATION_BYTES),), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),
 )
 

@@ -60,6 +60,7 @@ from p2pledger.services.relay.terms import WrittenLeg, terms_text
 from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any, open_trades, trade_on, votes_on
 
 _MAX_SKEW_MS: Final = 60_000
+_LINK_LIMITS: Final = ("trust_period_s", "max_open", "max_per_party")
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
@@ -112,15 +113,19 @@ class LinkedLedgers:
     ) -> ProposalLine:
         """Propose a link to the described network, or its renewal. Raises ``Refused``.
 
-        ``caps`` has the largest earmarked total by asset, and then admits no other assets.
-        ``limits`` are ``trust_period_s``, ``max_open`` and
-        ``max_per_party``.
+        ``caps`` has the largest earmarked total by asset, and then admits no other assets. ``limits`` are
+        ``trust_period_s``, ``max_open`` and ``max_per_party``. A renewal keeps the limits that it does not name, and
+        the caps unless it gives a new table; ``caps={}`` removes them.
         """
         ledger = self[on]
         names = await ledger.names(fresh=True)
         capped = sorted((asset_id(asset), _units(amount, asset, names)) for asset, amount in (caps or {}).items())
-        facts: dict[str, Any] = {**other.link_fields(), **limits}
-        change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts)
+        facts: dict[str, Any] = other.link_fields()
+        for present in await self.links(on):
+            if present.ledger == facts["ledger"]:
+                facts |= {each: getattr(present, each) for each in _LINK_LIMITS}
+                capped = [(each.asset, each.cap) for each in present.assets] if caps is None else capped
+        change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts | limits)
         try:
             options = (Option("yes", (decode_change(change.encode()).encode(),)),)
         except PeerFault as fault:

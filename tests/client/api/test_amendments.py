@@ -1,0 +1,59 @@
+"""An amendment keeps the terms that it does not name."""
+
+from dataclasses import replace
+
+import pytest
+import trio
+
+from p2pledger.client.api.amendments import AMENDING, REPLACING, with_present_terms
+from p2pledger.client.api.market import Market
+from p2pledger.primitives.market.cap_table import SetShareClass
+from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.links import AgreeLink
+from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
+from p2pledger.primitives.market.repos import AgreeRepoTerms
+from p2pledger.primitives.notation.descriptions import defaults_of
+from p2pledger.primitives.text.rates import NO_RATE
+from tests.client.api.test_references import Node
+from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account, founded
+
+ALICE, BOB, BROKER = map(account, ("alice", "bob", "broker"))
+UNTIL_MS = START_MS + DAY_MS
+LINK = AgreeLink(b"CSDC", b"CCDC", BOND[:12], 500, UNTIL_MS)
+REPO = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(BOND, NO_RATE),), (BROKER,), threshold=70, grace_days=5)
+
+
+def amended(world, terms, **changes):
+    """Return the operation that a client sends if it is given the required fields and these."""
+    defaults = {name: value for name, value in defaults_of(type(terms)).items() if name not in changes}
+    named = {field.name for field in terms.form} - defaults.keys()
+    return trio.run(with_present_terms, Node(world), replace(terms, **defaults, **changes), named)
+
+
+@pytest.mark.parametrize(
+    ("terms", "signers", "changes"),
+    [
+        (SetShareClass(SHARE, "A", "A", 10_000, True, votes_per_share="10"), ["issuer"], {"preferred": False}),
+        (REPO, ["alice", "bob"], {"grace_days": 1}),
+        (LINK, ["csdc", "ccdc"], {"limit": 900}),
+        (IssueClaim(BROKER, ALICE, "country", "DE", UNTIL_MS), ["broker"], {"until_ms": UNTIL_MS + 1}),
+    ],
+)
+def test_only_the_named_terms_change(terms, signers, changes):
+    world = founded()
+    world.do(TrustIssuer(account("operator"), "country", BROKER, True), "operator")
+    assert amended(world, terms, **changes) == replace(terms, **defaults_of(type(terms)) | changes)
+    world.do(terms, *signers)
+    assert amended(world, terms, **changes) == replace(terms, **changes)
+
+
+def test_a_link_that_has_expired_is_agreed_anew():
+    world = founded()
+    world.do(LINK, "csdc", "ccdc")
+    world.wait_until(UNTIL_MS + 1)
+    assert amended(world, LINK).until_ms == 0
+
+
+def test_help_says_what_becomes_of_omitted_terms():
+    for names, words in ((AMENDING, "keeps the terms"), (REPLACING, "replaces all")):
+        assert all(words in getattr(Market(print), name).__doc__ for name in names)
