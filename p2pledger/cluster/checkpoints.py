@@ -100,7 +100,7 @@ class Worlds:
                     raise
                 nodes.gather_added()
                 await self._tell_clients(name)
-                nodes.ahead_ms, nodes.faults = world.ahead_ms, world.faults
+                nodes.ahead_ms, nodes.faults, nodes.skipped_ms = world.ahead_ms, world.faults, (0, 0)
                 await self._open(nodes)
         return found
 
@@ -186,9 +186,6 @@ class Worlds:
         for node, is_followed in was_closed.items():
             if not is_followed or node.state == "starting":
                 self._follow(node)
-        # A node takes no command while it writes its new peers to the disk, so a trade could overtake ``advance``.
-        with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
-            await _of_all((node for node in was_closed if node.is_ready), Node.standing)
 
 
 def _one_of(standings: Sequence[Standing]) -> Standing | None:

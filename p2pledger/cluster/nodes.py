@@ -82,8 +82,8 @@ class Nodes:
         self.faults = Faults()
         self.ahead_ms = 0
         """How far the clocks of all nodes are ahead of the machine's; negative if they are behind."""
-        self._outage_end_ms = 0
-        """The end of the latest jump of the clocks without a quorum."""
+        self.skipped_ms = 0, 0
+        """The period whose tasks run at their due times: from the last jump without a quorum to the latest jump."""
         self.is_up = False
         self.is_shaped = False
         """Each has a manifest that says what lies between them."""
@@ -242,6 +242,7 @@ class Nodes:
         (node.directory / SERVE_PARTIES_FILE).touch()
         # Nobody would tell an external validator a new port.
         await node.spawn(skew_ms=self.ahead_ms, keeps_port=bool(node.port and self.external()))
+        node.skip_time(*self.skipped_ms)  # The others may not have run all of its tasks yet.
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
         """Return why nobody should wait for a node to get ready, or nothing. External validators count as running."""
@@ -343,11 +344,11 @@ class Nodes:
         if by_ms:
             refuse_external(self.external(), "the clocks cannot be advanced on all validators")
         now_ms, has_quorum = self.now_ms(), bool(self.in_quorum())
-        # The period includes earlier jumps, whose tasks may not have run yet. A restore may have undone the outage.
-        self._outage_end_ms = min(self._outage_end_ms, now_ms) if has_quorum else now_ms + by_ms
+        # The period includes earlier jumps, whose tasks may not have run yet.
+        self.skipped_ms = min(self.skipped_ms[0], now_ms) if has_quorum else now_ms + by_ms, now_ms + by_ms
         self.ahead_ms += by_ms
         for node in self:
-            node.skip_time(self._outage_end_ms, now_ms + by_ms)
+            node.skip_time(*self.skipped_ms)
         self.tell_faults()
 
     def tell_faults(self) -> None:

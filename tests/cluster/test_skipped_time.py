@@ -1,16 +1,23 @@
 """Advancing a cluster's clocks runs the skipped tasks on time."""
 
+import threading
 import time
+from contextlib import asynccontextmanager
 from datetime import timedelta
 
 import pytest
+import trio
+import trio.testing
 
 from p2pledger import Cluster
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
+from p2pledger.engine.server import control_pipe
 from p2pledger.market.application import MARKET
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.text.dates import DAY_MS, day_text
+from tests.cluster.waiting import wait_at_rest
 from tests.market.market_world import founded
 
 CASH, BOND = "CNY@ICBC", "CND100000017@CSDC"
@@ -38,13 +45,73 @@ def test_frequent_retries_get_few_blocks_and_hide_no_other_task():
     assert stop_ms([(3_600_000, DueKind.COLLECT_DEBTS)]) is None
 
 
+@asynccontextmanager
+async def descheduled(cluster):
+    """Stop the nodes' thread. It resumes when the tasks of the yielded nursery have sent their requests."""
+    has_stopped, may_resume = threading.Event(), threading.Event()
+    cluster.node("CCDC")._thread.call_soon(lambda: (has_stopped.set(), may_resume.wait(60)))
+    assert has_stopped.wait(60)
+    async with trio.open_nursery() as nursery:
+        try:
+            yield nursery
+            await trio.testing.wait_all_tasks_blocked()
+        finally:
+            may_resume.set()
+
+
 @pytest.mark.slow
-async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction():
+@pytest.mark.parametrize("change", ["start", "restore", "add", "restart"])
+async def test_no_transaction_overtakes_an_advance_while_a_slow_disk_stores_new_peers(monkeypatch, change):
+    write_config, is_slow = control_pipe.write_config, change == "start"
+
+    def write_slowly(config):
+        if is_slow and config.name == "CCDC":
+            time.sleep(1)
+        write_config(config)
+
+    monkeypatch.setattr(control_pipe, "write_config", write_slowly)
+    async with Cluster(1, seed=7, processes=False, opening=False) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        if change == "restore":
+            before = await cluster.snapshot()
+            (await ledger.market.open_channel(owner="broker-1", channel="undone")).check()
+            is_slow = True
+            await cluster.restore(before)
+        elif change != "start":
+            is_slow = change == "add"
+            await cluster.add("Watch", observer=True)
+            if change == "restart":
+                is_slow = True
+                await cluster.restart("Watch")
+        end_ms = time.time_ns() // 1_000_000 + DAY_MS
+        cluster.advance(timedelta(days=1))
+        assert (await ledger.market.open_channel(owner="broker-1", channel="late")).check().time_ms >= end_ms - 1_000
+
+
+@pytest.mark.slow
+async def test_a_node_that_finds_an_advance_and_a_transaction_waiting_takes_the_advance_first():
+    async with Cluster(1, seed=7, processes=False, opening=False, overrides={"block_interval_ms": 1}) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        client, operations = ledger.client, [await ledger.operation("open_channel", owner="broker-1", channel="late")]
+        payer, keypairs = await ledger.signing(operations)
+        for _ in range(10):  # Trio runs the tasks that are ready in a random order.
+            body = await client.draft(operations, payer)
+            await wait_at_rest(cluster)
+            end_ms = await ledger.clock_ms() + DAY_MS
+            async with descheduled(cluster) as nursery:
+                cluster.advance(timedelta(days=1))
+                nursery.start_soon(client.submit, [body.sign(keypairs)])
+            assert (await client.wait_settled([body.id], 60))[body.id].check().time_ms >= end_ms - 1_000
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("validators", "interruption"), [(4, ""), (4, "snapshot"), (1, "restart")])
+async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(validators, interruption):
     day = time.time_ns() // 1_000_000 // DAY_MS + 2
     hours = {"opening_minute": "08:00", "settlement_minute": "14:00", "cut_off_minute": "16:00", "late": "refuse"}
     trade = {"trade_day": day_text(day), "settle_day": day_text(day), "calendar": "X", "tolerance": 0, "leg_count": 1}
     trade |= {"origin": "party", "reference": "T-1", "legs": f"broker-1,broker-2,{BOND},2000000"}
-    async with Cluster(4, seed=7, processes=False) as cluster:
+    async with Cluster(validators, seed=7, processes=False) as cluster:
         ledger = await cluster.ledger("broker-1")
         for name, fields in (
             ("set_calendar", {"by": "CSDC", "name": "X", "utc_offset": "+00:00", "weekend": "", **hours}),
@@ -55,8 +122,24 @@ async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(
         ):
             (await ledger.do(name, **fields)).check()
         end_ms = (day + 3) * DAY_MS + 3_600_000
-        cluster.advance(timedelta(milliseconds=end_ms - time.time_ns() // 1_000_000 - DAY_MS))
-        cluster.advance(timedelta(days=1))
+
+        def advance():
+            cluster.advance(timedelta(milliseconds=end_ms - time.time_ns() // 1_000_000 - DAY_MS))
+            cluster.advance(timedelta(days=1))
+
+        if interruption == "snapshot":
+            await wait_at_rest(cluster)
+            async with descheduled(cluster) as nursery:
+                advance()
+                nursery.start_soon(cluster.snapshot)
+        elif interruption == "restart":
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(Node, "may_produce", False)
+                advance()
+                await cluster.stop("CCDC")
+            await cluster.restart("CCDC")
+        else:
+            advance()
         assert (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check().time_ms >= end_ms - 1_000
         lines = (await ledger.client.penalties((await ledger.names()).accounts["broker-1"])).statement.lines
         assert [(line.day - day, line.status) for line in lines] == [(0, "owed"), (1, "owed"), (2, "owed")]

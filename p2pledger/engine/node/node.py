@@ -166,6 +166,8 @@ class Node:
     @property
     def at_rest(self) -> bool:
         """Whether everything that it knows of is final, and no block is needed now."""
+        if self._skipped is not None and self.final_block.header.time_ms < self._skipped.end_ms:
+            return False  # ``_has_work`` follows only with the next step.
         return not self._has_work and not self.mempool.size_bytes and self.head.entry.block.id == self.final_block.id
 
     @property

@@ -27,6 +27,8 @@ The node accepts, one JSON object a line:
     {"open": 40123, "skew_ms": 0}                            start from the files, at this port if it is free, with a
                                                              clock that has this skew from its first moment
 
+A command takes effect before any frame that was sent after it, so the parent need not wait for an acknowledgement.
+
 A node with a command pipe also keeps ``validators.json`` up to date (``directory/validators_file.py``).
 When the command pipe closes, the parent is gone and the node stops, so it is never orphaned.
 """
@@ -39,6 +41,7 @@ import socket
 import time
 from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -55,6 +58,7 @@ __all__ = ["Reporter", "run_by_orders"]
 
 _MAX_LINE_BYTES: Final = 1_048_576
 """Longest order."""
+_PIPE_BYTES: Final = 65_536
 
 
 class Reporter:
@@ -83,7 +87,7 @@ async def run_by_orders(
 
     ``is_closed``: the node starts only with the order ``open``.
     """
-    node = _OrderedNode(config, reporter, stop, has_parent=orders is not None)
+    node = _OrderedNode(config, reporter, stop, orders)
     if is_closed:
         node.takes_orders.set()
     else:
@@ -104,9 +108,11 @@ async def run_by_orders(
 class _OrderedNode:
     """One server after the other on the files of a node: each lasts until it is closed."""
 
-    def __init__(self, config: ServerConfig, reporter: Reporter, stop: trio.Event, *, has_parent: bool) -> None:
+    def __init__(
+        self, config: ServerConfig, reporter: Reporter, stop: trio.Event, orders: trio.abc.ReceiveStream | None
+    ) -> None:
         self._config = config
-        self._has_parent = has_parent
+        self._orders = orders
         self._reporter = reporter
         self._stop = stop
         self._served = config
@@ -120,7 +126,7 @@ class _OrderedNode:
         """Orders wait while the server starts."""
         self._first_skew_ms = 0.0
         """The skew of the time on which the server's clock runs. Later skews count from it."""
-        self._writing = trio.Lock()
+        self._unread = bytearray()
 
     async def hear_stop(self) -> None:
         await self._stop.wait()
@@ -144,12 +150,12 @@ class _OrderedNode:
             nursery.start_soon(close_when_asked)
             server = await nursery.start(run)
             self._server = server
+            if isinstance(self._orders, trio.lowlevel.FdStream):
+                server.before_frames(partial(self._take_now, self._orders))
             self._record_validators()
             self._reporter.tell(port=server.port, pid=os.getpid())
             self.takes_orders.set()
             height = await server.wait_ready()
-            async with self._writing:  # Who is ready has kept what it was told.
-                pass
             later = {"may_vote": True} if server.may_vote and not server.votes else {}
             self._reporter.tell(ready=True, height=height, votes=server.votes, **later)
         self._closing = trio.Event()
@@ -167,28 +173,38 @@ class _OrderedNode:
             self._record_validators()
 
     def _record_validators(self) -> None:
-        if self._has_parent and self._server is not None and (validators := self._server.validators()):
+        if self._orders is not None and self._server is not None and (validators := self._server.validators()):
             with suppress(OSError):  # The store reports a failing disk.
                 record_validators(self._config.directory, validators)
 
     async def take(self, orders: trio.abc.ReceiveStream) -> None:
-        unread = bytearray()
         async with orders:
-            while data := await orders.receive_some(65_536):
-                unread += data
-                while (end := unread.find(b"\n")) >= 0:
-                    line = bytes(unread[:end])
-                    del unread[: end + 1]
+            while len(self._unread) <= _MAX_LINE_BYTES and (data := await orders.receive_some(_PIPE_BYTES)):
+                self._unread += data
+                while b"\n" in self._unread:
                     await self.takes_orders.wait()
-                    try:
-                        await self._obey(line)
-                    except (ValueError, TypeError, AttributeError, P2PLedgerError, OSError) as error:
-                        self._reporter.tell(error=str(error), code="bad_order")
-                if len(unread) > _MAX_LINE_BYTES:
-                    break
+                    self._obey_unread()
         self._stop.set()
 
-    async def _obey(self, line: bytes) -> None:
+    def _take_now(self, orders: trio.lowlevel.FdStream) -> None:
+        """Obey the commands that have arrived. The task that runs ``take`` may get its turn after the driver."""
+        try:
+            self._unread += os.read(orders.fileno(), _PIPE_BYTES)
+        except OSError:  # The pipe is empty or closed.
+            pass
+        if self._unread:
+            self._obey_unread()
+
+    def _obey_unread(self) -> None:
+        while self.takes_orders.is_set() and (end := self._unread.find(b"\n")) >= 0:
+            line = bytes(self._unread[:end])
+            del self._unread[: end + 1]
+            try:
+                self._obey(line)
+            except (ValueError, TypeError, AttributeError, P2PLedgerError, OSError) as error:
+                self._reporter.tell(error=str(error), code="bad_order")
+
+    def _obey(self, line: bytes) -> None:
         order: Any = parse_json(line)
         if not isinstance(order, dict):
             raise ValueError("a command must be a JSON object")
@@ -205,8 +221,7 @@ class _OrderedNode:
             config = replace(self._config, peers=peers_of(order["peers"], where="an order"))
             server.set_peers(config.peer_addresses)
             self._config = config
-            async with self._writing:
-                await trio.to_thread.run_sync(write_config, config)
+            write_config(config)  # In a thread, frames would overtake the following commands.
         if "shun" in order:
             server.shun([bytes.fromhex(key) for key in order["shun"]])
         if "trouble" in order:

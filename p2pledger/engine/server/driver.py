@@ -210,6 +210,8 @@ class Driver:
         self._halt: Halt | None = None
         self._is_stopping = False
         self._hurries_final = False
+        self.before_frames: Callable[[], None] = _do_nothing
+        """Called after the sockets were read, and before the peer is stepped through their frames."""
         self.steps = 0
         self.commits = 0
 
@@ -248,7 +250,8 @@ class Driver:
 
     def fire_timer(self) -> None:
         """Step the peer with ``TimerFired`` at the next checkpoint, after its deadlines have changed outside a step."""
-        self._timer_ms = 0
+        self._timer_ms = None
+        self._put_first(TimerFired())
         self._wake()
 
     def hurry_final(self) -> None:
@@ -351,6 +354,8 @@ class Driver:
         was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
         if self._checks:
             self._answer_checks()
+        if self._inbox:
+            self.before_frames()
         if self._disk.thread.is_done:
             self._finish_commit()
         while self._workers.ended:

@@ -141,6 +141,10 @@ class RunningServer:
         self._peer.skip_time(start_ms, end_ms)
         self._driver.fire_timer()
 
+    def before_frames(self, call: Callable[[], None]) -> None:
+        """Make this call whenever frames have arrived, before the node handles them."""
+        self._driver.before_frames = call
+
     async def probe(self) -> None:
         """Ask the peers once whether this node is current."""
         await self._driver.deliver([ProbeWanted()])
