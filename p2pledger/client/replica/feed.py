@@ -12,20 +12,23 @@ and about a third of them or more refuse.
 from __future__ import annotations
 
 from collections import Counter, deque
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
 from math import inf
 from tempfile import SpooledTemporaryFile
-from typing import Final, NoReturn
+from typing import Final, NoReturn, TypeVar
 
 import trio
 
+from p2pledger import core
 from p2pledger.client.api.client import Client, Place, TimedOut
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
 from p2pledger.engine.network.freshness import MAX_AGE_MS
 from p2pledger.engine.rpc.queries import failure_of, reply_of
+from p2pledger.engine.rpc.staleness import is_allowed
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
 from p2pledger.primitives.chain.blocks import Header
@@ -34,6 +37,8 @@ from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.channels import MAX_NAME_BYTES
 from p2pledger.primitives.responses.queries import LogAnswer
+
+_T = TypeVar("_T")
 
 PATIENCE_S: Final = 4.0
 """The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
@@ -48,6 +53,23 @@ _NO_HEIGHT: Final = 2**62
 _MEMORY_BYTES: Final = 4 * 1_048_576
 """A larger backlog goes to the disk."""
 _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
+_WENT_BACK: Final = ("wrong_validators", "node_behind", "finality_violated")
+"""The errors of a light client that has verified blocks which a restore has undone."""
+
+
+async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
+    """Return the result of a check. If it contradicts the light client's state, verify again from the genesis.
+
+    That state only saves time. It is the running hash that shows whether entries of a replica were undone.
+    """
+    try:
+        return await check(light)
+    except P2PLedgerError as error:
+        if error.code not in _WENT_BACK:
+            raise
+    result = await check(fresh := LightClient(light.validators.genesis))
+    light.validators, light.newest = fresh.validators, fresh.newest
+    return result
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +98,8 @@ class _Download:
 class Feed:
     """The entries after a cursor. It uses a session of its own, with the identity and the nodes of ``client``.
 
-    The node with the key ``trusted``, if any, need not show certificates.
+    The first entries reach at least the height that ``client`` has seen, so they include its acknowledged writes. The
+    node with the key ``trusted``, if any, need not show certificates.
     """
 
     def __init__(
@@ -90,6 +113,8 @@ class Feed:
         self._cursor, self._next = cursor, (cursor.height, cursor.skip)
         self._height = cursor.height
         """The newest state up to which the feed has all entries."""
+        self._start_height = client.seen_height
+        """The height that the first download must reach; 0 after it."""
         self._row = ChannelRow((), (), 0, cursor.position)
         self._backlog = SpooledTemporaryFile[bytes](_MEMORY_BYTES)
         """The records after the cursor, each after its length. They are verified unless a download is under way."""
@@ -214,19 +239,25 @@ class Feed:
         raise TimedOut(f"node {node.node.name} is silent or not current")
 
     async def _certified_row(self, node: Client, answer: LogAnswer) -> tuple[int, ChannelRow]:
-        """Return the height of the certified state, and the channel's row in it. PeerFault if the proof fails."""
+        """Return the channel's certified row, after the last height for which it holds. Raises PeerFault."""
         if not answer.headers:
             raise PeerFault("the proof of the channel has no header", code="broken_chain")
         last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))
         if node.node.node_key == self._trusted:
             return last.height, ChannelRow.decode(answer.proof)
-        if last.epoch > self._light.validators.epoch:
-            await self._light.sync(node)
-        header = self._light.validators.check(answer.headers, answer.finalisation).header
+
+        async def check(light: LightClient) -> Header:
+            if last.epoch > light.validators.epoch:
+                await light.sync(node)
+            return light.validators.check(answer.headers, answer.finalisation).header
+
+        header = await verified(self._light, check)
         data = proved_row(header.parent_state_root, answer.proof, (ChannelRow.table, ChannelRow.key(self._subject)))
         if data is None:
             raise PeerFault("the proof does not show the channel", code="bad_proof")
-        return header.height - 1, ChannelRow.decode(data)
+        # A header certifies its parent's state. An empty block adds no entry, and any other block gets a child.
+        is_empty = header.batches_root == core.merkle_root([])
+        return header.height if is_empty else header.height - 1, ChannelRow.decode(data)
 
     async def _fetch(self, node: Client, within_s: float) -> None:
         """Fill the backlog up to a certified row. After an error, the next node continues the download."""
@@ -238,6 +269,7 @@ class Feed:
         if (download.position, download.running_hash) == (row.count, row.running_hash):
             self._backlog.seek(0)
             self._row, self._height, self._next = row, download.height, (download.height + 1, 0)
+            self._start_height = 0
             if row.count == self._cursor.position:
                 await trio.sleep(_PAUSE_S)  # A node that never waits must not occupy the processor.
         elif is_continued:  # The fault may be that of an earlier node.
@@ -246,18 +278,23 @@ class Feed:
             raise self._mismatch(download.pruned_below if download.position < row.count else 0)
 
     async def _begin(self, node: Client, within_s: float) -> _Download:
-        cursor, place, min_height = self._cursor, self._next, self._height
+        start_height = min(self._start_height, self._client.seen_height)  # A restore lowers the client's height.
+        cursor, place, min_height = self._cursor, self._next, max(self._height, start_height)
         while True:
             answer, is_current = await self._ask(node, place, within_s)
             height, row = await self._certified_row(node, answer)
+            if not is_current and is_allowed():  # Without a quorum, the newest block stays uncertified.
+                min_height = self._height
             if not is_current and (row.count <= cursor.position or height < min_height):
                 raise P2PLedgerError(f"node {node.node.name} is not current", code="stale")
             if height >= min_height:
                 break
             self.trouble = f"node {node.node.name} is behind height {min_height:,}"
             self._behind_since = min(self._behind_since, trio.current_time())
-            if trio.current_time() - self._behind_since > MAX_LAG_S:  # The hash shows whether entries were undone.
-                place, min_height = (cursor.height, cursor.skip), 0
+            if trio.current_time() - self._behind_since > MAX_LAG_S:
+                if height < start_height:
+                    raise P2PLedgerError(self.trouble, code="stale")
+                place, min_height = (cursor.height, cursor.skip), start_height  # The hash shows undone entries.
             await trio.sleep(_PAUSE_S)
         if cursor.opened_height not in (0, row.opened_height):
             raise self._mismatch(0)

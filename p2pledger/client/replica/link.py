@@ -14,9 +14,9 @@ from p2pledger.client.api.deliveries import Intent
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
-from p2pledger.client.replica.feed import Feed
+from p2pledger.client.replica.feed import Feed, verified
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.reasons import Reason
@@ -38,7 +38,8 @@ async def proved_account(client: Client, light: LightClient, name: str) -> bytes
     """Return the account of a name, which the node cannot forge. Raises InvalidInput ``unknown_account``."""
     while True:
         try:
-            await client.party(account := await light.account(client, name))
+            account = await verified(light, lambda each: each.account(client, name))
+            await client.party(account)
         except ConnectionLost:
             await client.reconnect()
         except RequestFailed as error:
@@ -83,13 +84,6 @@ class Link:
 
     def feed(self, cursor: Cursor) -> Feed:
         return Feed(self._client, self._light, self.owner, self._channel, cursor, self._trusted)
-
-    async def final_count(self) -> int:
-        """Return the number of final entries by the word of the ledger's node, or 0 if it does not say."""
-        with suppress(P2PLedgerError):
-            lines = (await self._client.channels(self.owner)).statement.lines
-            return next((line.entries for line in lines if line.channel == self._channel), 0)
-        return 0
 
     async def _find_keys(self) -> None:
         _, self._keypairs = await self._ledger.signing([], payer=self.author.hex())

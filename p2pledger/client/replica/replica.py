@@ -55,8 +55,6 @@ _LIGHT_FILE: Final = "validators.light"
 _SAVE_SHARE: Final = 0.05
 """The largest share of its time that the event loop spends on saved snapshots."""
 _TIMEOUT_S: Final = 60.0
-_CERTIFIED_WITHIN_S: Final = 2.0
-"""How long a start waits for entries that are final, but whose certifying block is not. Their number has no proof."""
 _log: Final = logging.getLogger("p2pledger")
 _used_machines: Final = WeakValueDictionary[int, StateMachine]()
 """By ``id``, because a machine need not be hashable."""
@@ -331,9 +329,6 @@ class Replica(Generic[MachineT]):
                         await self._until(lambda: self._has_caught_up)
                     if starting.cancelled_caught:
                         raise _late_start(settings, self._feed.trouble)
-                    with anyio.move_on_after(_CERTIFIED_WITHIN_S):
-                        count = await self._bridge(self._link.final_count)
-                        await self._until(lambda: self.position >= count)
                     yield
                 except anyio.get_cancelled_exc_class():
                     raise

@@ -24,6 +24,7 @@ from p2pledger.replication import (
     replicate,
 )
 from tests.client.replica.journal import Journal
+from tests.cluster.votes import SHORT_EPOCHS
 
 CASH = "CNY@ICBC"
 WRITERS = ["broker-2", "broker-3"]
@@ -349,6 +350,31 @@ async def test_a_restore_stops_only_the_replicas_whose_entries_it_undoes(tmp_pat
             async with replicate(ledger, Journal(), **undone, directory=tmp_path, timeout_s=15):
                 pass
     assert raised.value.code == "other_history"
+
+
+@pytest.mark.slow
+async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validators(tmp_path, monkeypatch):
+    monkeypatch.setattr(feed, "MAX_LAG_S", -1.0)
+    async with p2pledger.Cluster(1, processes=False, opening=False, overrides=SHORT_EPOCHS) as cluster:
+        ledger = await cluster.ledger("broker-1")
+        await cluster.add("Late", observer=True)  # The name of a later party needs a proof.
+        channels = [{"owner": owner, "channel": "kept"} for owner in ("broker-1", "Late")]
+        for names in channels:
+            (await ledger.market.open_channel(**names, writers=["broker-2"])).check()
+        before = await cluster.snapshot()
+        await cluster.add("Late")
+        (await ledger.market.open_channel(owner="broker-1", channel="seated")).check()  # Both validators sign it.
+        for names in channels:
+            async with replicate(ledger, Journal(), **names, directory=tmp_path / names["owner"]):
+                pass
+        async with replicate(ledger, Journal(), **channels[0], by="broker-2") as running:
+            await cluster.restore(before)
+            async with replicate(ledger, Journal(), **channels[1], by="broker-2", directory=tmp_path / "Late") as late:
+                assert await late.submit(b"first", timeout_s=30) == b"1"
+            for number in range(1, 21):  # The network passes the epoch in which the undone seat began.
+                assert await running.submit(b"", timeout_s=30) == b"%d" % number
+        async with replicate(ledger, Journal(), **channels[0], directory=tmp_path / "broker-1", timeout_s=30) as saved:
+            assert saved.position == 20
 
 
 @pytest.mark.parametrize(
