@@ -1,6 +1,7 @@
 """Each call finds its node dead, moves to another, and does nothing twice."""
 
 import threading
+from datetime import timedelta
 from decimal import Decimal
 
 import pytest
@@ -140,3 +141,18 @@ async def test_a_read_that_moves_does_not_hide_the_loss_of_submitted_transaction
             await client.wait_settled([bytes(32)], 0.05)
         await client.submit([signed])
         assert (await client.wait_settled([body.id], 20))[body.id].ok
+
+
+async def test_a_read_that_leaves_a_stale_node_does_not_hide_the_loss_either():
+    async with Cluster(4, seed=11, processes=False, index=False) as cluster:
+        ledger = await cluster.ledger("broker-5")
+        client, operations = ledger.client, [await ledger.operation("transfer", **PAYMENT)]
+        payer, keypairs = await ledger.signing(operations)
+        body, first = await client.draft(operations, payer), client.node.name
+        cluster.cut([first])
+        assert (await client.submit([body.sign(keypairs)])).codes == (0,)
+        while client.node.name == first:
+            cluster.advance(timedelta(seconds=6))  # Its confirmations run out.
+            await client.final_height()
+        with pytest.raises(ConnectionLost, match=first):
+            await client.wait_settled([body.id], 2)

@@ -221,10 +221,7 @@ class Connection:
 
         Streams that have ended stay closed. Raises ConnectionLost if the client is closed.
         """
-        pause_s = _LEAST_PAUSE_S
-        while not await self.try_reconnect():
-            await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _MOST_PAUSE_S)
+        await _repeat(self.try_reconnect)
 
     async def try_reconnect(self) -> bool:
         """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
@@ -269,7 +266,7 @@ class Connection:
     async def _wake(self) -> None:
         if self._is_resting:
             with trio.move_on_after(_WAKE_S):  # Then the call fails, as it does where a session is lost.
-                await self.reconnect()
+                await _repeat(self._renew)
 
     def check_loop(self) -> None:
         """Raise InvalidInput ``wrong_loop`` outside the session's Trio run, where a waiting task would never wake."""
@@ -307,6 +304,7 @@ class Connection:
     async def go_back(self, height: int) -> None:
         """Forget everything above this height, and abandon pending transactions, after a snapshot was restored."""
         self.times_restored += 1
+        self._submitted_in = None
         self.seen_height = min(self.seen_height, height)
 
     async def beside(self, kind: type[_ConnectionT], place: Place) -> _ConnectionT:
@@ -418,6 +416,14 @@ class Connection:
             elif not self._hear(message):
                 self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
                 return
+
+
+async def _repeat(attempt: Callable[[], Awaitable[bool]]) -> None:
+    """Repeat an attempt until it succeeds, with growing pauses."""
+    pause_s = _LEAST_PAUSE_S
+    while not await attempt():
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _MOST_PAUSE_S)
 
 
 def loss_of(session: Session) -> ConnectionLost:
