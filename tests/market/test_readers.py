@@ -206,6 +206,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "cross_trades": (ALICE, b""),
         "sales": (ALICE, b""),
         "rscoin_entries": (BOND, 0),  # rscoin/test_rules.py asks as the bank and as a stranger
+        "rscoin_redemption": (BOND, ALICE, 1),
         "ballots": (vote.id, b""),
         "voting_rights": (vote.id, ALICE, b""),
         "trading_order": (ask.id,),
@@ -281,7 +282,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         assert BOB not in answer, name
         of_others = ("investor", "look_through", "book_orders", "traders", "ballots", "cap_table_journal")
         of_others += ("program_storage", "program_trace")
-        of_others += ("rscoin_entries",)
+        of_others += ("rscoin_entries", "rscoin_redemption")
         if not name.startswith(of_others) and name != "cross_trade":
             assert (name, "alice") in told, name
     standings = [unpack(VenueStanding, told["venue_standing", who]) for who in ("carol", "alice")]

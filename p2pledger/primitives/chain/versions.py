@@ -112,7 +112,10 @@ class Gate(Enum):
     OPEN_BUSINESS_FOLLOWS = 6, "The cost of a reorganisation depends on the open business in its security."
     ONE_COMMIT_POINT = 6, "A reorganisation cancels and takes nothing until it is sure to complete in usable assets."
     CLAIMS_FOLLOW_OUTTURNS = 6, "Every claim on reorganised units follows into the outturns that were received."
-    SEGREGATED_ASSETS = 6, "Assets that are held for others never pay the holder's own debts."
+    SEGREGATED_ASSETS = (
+        6,
+        "Assets of pools and programs pay no debt of their keeper or deployer, and a clawback frees no frozen notes.",
+    )
     LIMITS_SPAN_REGISTERS = 6, "Limits on the issue of an instrument count its units in all registers."
     DAY_ORDERS_END_WITH_DAY = 6, "A day order ends with its trading day, also during a stop or an outage."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding that returns to a debtor pays its creditors first."

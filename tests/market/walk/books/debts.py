@@ -95,8 +95,9 @@ class Debts:
             amount = self.open[key].amount if key in self.open else 0
             if 0 < left[key] - amount <= _may_give_up(block, row):
                 continue
-            # A close-out by transaction may add to a debt.
-            if amount < left[key] or (amount > left[key] and row.cause not in (DebtCause.REPO, DebtCause.CLEARING)):
+            # A close-out by transaction may add to a debt, and so may a payment that is held (``segregation.py``).
+            may_grow = row.cause in (DebtCause.REPO, DebtCause.CLEARING, DebtCause.HELD)
+            if amount < left[key] or (amount > left[key] and not may_grow):
                 yield f"{name(row.debtor)} owes {name(row.creditor)} {amount} instead of {left[key]}"
 
     def _clearing(self, block: Block) -> Iterator[str]:
