@@ -101,7 +101,7 @@ class Episode:
         self.critical_ms += [self.at(0, 14), self.at(0, 16)]
 
 
-Part = Callable[[Episode], None]
+Part = Callable[[Episode], object]
 
 
 def draw_episode(room: Room, business: Part | None = None, disturbances: Sequence[Part] | None = None) -> Episode:
@@ -291,11 +291,11 @@ def rights(episode: Episode) -> None:
 # Disturbances
 
 
-def reorganisation(episode: Episode, days: int | None = None, kind: ReorganisationKind | None = None) -> None:
-    """The security is reorganised as a day begins. Holders elect until then, and try to move units meanwhile."""
+def reorganisation(episode: Episode, days: int | None = None, kind: ReorganisationKind | None = None) -> bytes:
+    """The security is reorganised as a day begins. Holders elect, and try to move units. Return the successor."""
     room, asset = episode.room, episode.asset
     if room.stage.rules_version < 5:
-        return
+        return b""
     days = room.pick((0, 0, 1, 1, 2)) if days is None else days
     successor, end_ms = _security(f"DE2{room.stage.height:06}{len(episode.cues) % 100:02}"), episode.at(days, 0)
     kind = room.pick((ReorganisationKind.SPLIT, *ReorganisationKind)) if kind is None else kind
@@ -310,6 +310,22 @@ def reorganisation(episode: Episode, days: int | None = None, kind: Reorganisati
     for _ in range(3):
         episode.send(end_ms, Transfer(*room.two(episode.parties), room.pick((asset, asset, successor, CASH)), 1))
         episode.send(end_ms)
+    return successor
+
+
+def late_events(episode: Episode) -> None:
+    """A reorganisation and a later dividend on its security or its successor both fall in a stop or an outage."""
+    room, day = episode.room, episode.day
+    asset = room.pick((episode.asset, reorganisation(episode, 0)))
+    dividend = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 100, CASH, 1, day, day + 1, MARKET)
+    episode.send(0, dividend)
+    episode.send(0, FundAction(dividend.id, CASH, 500))
+    start_ms, end_ms = episode.at(0, 0) - 10 * MINUTE_MS, episode.at(1, room.pick((0, 9)))
+    if room.one_in(2):
+        episode.send(start_ms, StopMarket(account("regulator"), account("court"), room.salt(), end_ms))
+    else:
+        episode.cues = [(end_ms if start_ms < at_ms < end_ms else at_ms, cue) for at_ms, cue in episode.cues]
+        episode.cues.append((start_ms, end_ms - start_ms))
 
 
 def closure(episode: Episode) -> None:

@@ -255,7 +255,7 @@ class Stage:
         batches = [self._batch(number, signed) for number, (signed, _) in enumerate(transactions)]
         columns = [core.scan_batch(batch, self.spec.network_id, LIMITS) for batch in batches]
         auditor = self.auditor if self.checked else None
-        with auditor.watching(before, time_ms) if auditor else nullcontext():
+        with auditor.watching(before, time_ms, self.rules_version) if auditor else nullcontext():
             outcome = execute_block(before, columns, header=at, spec=self.spec)
         assert not outcome.due.dropped, "scheduled task refused"
         assert not outcome.faults, f"a rule failed: {outcome.faults[0].traceback}"
@@ -335,11 +335,10 @@ class Stage:
     def _look(self, before: core.Version, acts: Sequence[Act], changed: Sequence[ChangedRow]) -> None:
         queue = (DueItem.of(row_key) for row_key, _ in rows(before, Table.DUE))
         due = list(takewhile(lambda item: item.time_ms <= self.now_ms, queue))
-        stop = current_stop(Books(before))
-        if (stop and stop.until_ms < self.now_ms) or any(item.kind is DueKind.RESUME_TASKS for item in due):
-            due += postponed(Books(before))
         # A task may also be scheduled and run within one block.
         ran = self.auditor.ran if self.auditor else ()
+        if DueKind.RESUME_TASKS in ran or ((stop := current_stop(Books(before))) and stop.until_ms < self.now_ms):
+            due += postponed(Books(before))
         if due or ran:
             self.worked += Counter(item.kind for item in due) | Counter(ran)
         old, self.spots = self.spots, spots_after(self.spots, changed)

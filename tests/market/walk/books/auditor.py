@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import traceback
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy
 from functools import partial
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
@@ -22,16 +23,17 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market import agenda
 from p2pledger.market.catalogue import RULES
-from p2pledger.market.conditions.corporate_actions import ActionRow
-from p2pledger.market.conditions.reorganisations import Converting, must_wait
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.reorganisations import Converting
 from p2pledger.market.execution import transition
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.history import report
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
-from p2pledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.market.holdings.due import DueKind, Postponed, next_due_ms
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.repos import CloseOutRepos
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -44,9 +46,10 @@ from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.customers import Customers
 from tests.market.walk.books.cycles import Cycles
 from tests.market.walk.books.debts import Debts
+from tests.market.walk.books.event_order import EventOrder
 from tests.market.walk.books.exchange import Exchange
 from tests.market.walk.books.hash_locks import HashLocks
-from tests.market.walk.books.income import Income
+from tests.market.walk.books.income import Distribution, Income
 from tests.market.walk.books.offerings import Offerings
 from tests.market.walk.books.outturns import is_mandatory
 from tests.market.walk.books.penalties import Penalties
@@ -60,6 +63,8 @@ from tests.market.walk.books.stops import Stops
 from tests.market.walk.confidential import Pools
 from tests.market.walk.cross_ledger import Votes
 from tests.market.walk.rscoin import Reserve
+
+_AWAITED_REGISTER = agenda.awaited_register
 
 
 class Auditor:
@@ -82,7 +87,9 @@ class Auditor:
         self._pools = Pools(self.counts)
         self._votes = Votes(self.counts)
         self._rscoin = Reserve(self.counts)
-        self._reorganisations, self._must_wait = Reorganisations(self.counts), False
+        self._reorganisations = Reorganisations(self.counts)
+        self._order = EventOrder(self.counts, self._reorganisations)
+        self._item, self._awaited = None, None
         self._restrictions = Restrictions(self.counts)
         self._stops = Stops(self.counts)
         self._frozen_stakes = FrozenStakes(self.counts)
@@ -94,35 +101,65 @@ class Auditor:
         self._findings: list[str] = []
 
     @contextmanager
-    def watching(self, version: core.Version, time_ms: int) -> Iterator[None]:
-        """Follow the tasks and close-outs of one execution of a block."""
+    def watching(self, version: core.Version, time_ms: int, rules_version: int) -> Iterator[None]:
+        """Follow the tasks, record dates and close-outs of one execution of a block."""
         self.ran.clear()
         self.has_runs = False
-        self._take_registers(time_ms, Books(version))
-        saved = agenda.HANDLERS, transition.RULES, agenda.must_wait
-        # The assets that a task has read decide whether it waits, and the books read more of them.
-        agenda.HANDLERS, transition.RULES, agenda.must_wait = self._handlers, self._rules, lambda _: self._must_wait
-        try:
-            yield
-        finally:
-            agenda.HANDLERS, transition.RULES, agenda.must_wait = saved
+        self._take_registers(time_ms, Books(version), rules_version)
+        run_task = agenda._Run.task
 
-    def _take_registers(self, time_ms: int, books: Books) -> None:
+        def task(run, item, **options):
+            self._item = item
+            return run_task(run, item, **options)
+
+        # The assets that a task has read decide whether it waits, and the books read more of them.
+        hooks = {"HANDLERS": self._handlers, "awaited_register": lambda *_: self._awaited}
+        hooks["end_record_dates"] = partial(self._end_record_dates, agenda.end_record_dates)
+        with (
+            patch.multiple(agenda, **hooks),
+            patch.object(agenda._Run, "task", task),
+            patch.object(transition, "RULES", self._rules),
+        ):
+            yield
+
+    def _take_registers(self, time_ms: int, books: Books, rules_version: int) -> None:
         def has_ended(row: ActionRow) -> bool:
+            if rules_version >= 6:
+                return row.record_ms <= time_ms and not self._order.may_wait(books, row)
             return row.record_ms <= time_ms and not self._reorganisations.holds_back(row.terms.asset, row.record_ms)
 
         self._income.take_registers(time_ms, books, has_ended, self._debts.open.values())
         self._customers.take_registers(books, has_ended)
 
+    def _end_record_dates(self, end: Callable[[Books, BlockContext], int], books: Books, place: BlockContext) -> int:
+        """Take the registers of the record dates that have waited, or that a late bond announces only now."""
+        before = _snapshot(books)
+        cost, ended = end(books, place), set()
+        task = Task(None, b"", place.time_ms, before, books, [], [], books.mark())
+        with self._containing():
+            for key, was, row in task.changed(ActionRow) if place.rules_version >= 6 else ():
+                if was is None and row.is_drawn:
+                    self._income.actions[key[1:33]] = Distribution(row)
+                    if row.terms.kind is not ActionKind.REDEMPTION:
+                        self._customers.announced[key[1:33]] = row
+                if row.status is not ActionStatus.ANNOUNCED:
+                    ended.add(row.terms)
+                    self._findings += self._order.ended(before, row)
+            self._income.take_registers(
+                place.time_ms, before, lambda row: row.terms in ended, self._debts.open.values()
+            )
+            self._customers.take_registers(before, lambda row: row.terms in ended)
+        return cost
+
     def _run(self, kind: DueKind, handler: Handler, books: TaskBooks, place: BlockContext, reference: bytes) -> int:
         self.ran.append(kind)
-        before = _snapshot(books)
+        before, earlier = _snapshot(books), Books(books._state)
         books.uses_core = False
         try:
             cost = handler(books, place, reference)
         finally:
-            self._must_wait = must_wait(books)
-        if self._must_wait:
+            self._awaited = _AWAITED_REGISTER(earlier, books, place, self._item)
+        if self._awaited is not None:
             self.counts["reorganisations: tasks that were postponed"] += 1
             return cost
         self.has_runs |= books.has_runs
@@ -142,8 +179,8 @@ class Auditor:
             self._findings += self._reorganisations.task(task, place)
             for claims in (each.claims for each in self._reorganisations.ended[count:] if each.claims):
                 self._contracts.convert(claims.outturns)
-            if kind is DueKind.REORGANISE:  # It may release record dates.
-                self._take_registers(place.time_ms, books)
+            if kind is DueKind.REORGANISE and place.rules_version < 6:  # It may release record dates.
+                self._take_registers(place.time_ms, books, place.rules_version)
         return cost
 
     def _close_out(self, books: Books, operation: CloseOutRepos, place: BlockContext) -> None:
@@ -188,6 +225,7 @@ class Auditor:
             changed,
             has_backlog=(next_ms is not None and next_ms < place.time_ms)
             or any(Books(after).rows(Converting))
+            or (place.rules_version >= 6 and any(Books(after).rows(Postponed)))
             or bool(begun)
             or self._stops.covers(place.time_ms),
             task_movements=sum(each.transaction is None for each in movements),
@@ -205,6 +243,7 @@ class Auditor:
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)
         self._findings += self._reorganisations.block(block)
+        self._findings += self._order.block(block)
         self._findings += self._programs.block(block)
         self._findings += self._board.block(block)
         self._findings += self._cap_tables.block(block)

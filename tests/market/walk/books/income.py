@@ -172,7 +172,7 @@ class Income:
             if row is None or row.is_for_vote:  # The books keep a retired one, in case a trade has a claim on it.
                 continue
             if was is None and row.terms.kind is not ActionKind.REORGANISATION:
-                self.actions[key[1:33]] = Distribution(row)
+                self.actions.setdefault(key[1:33], Distribution(row))
             if row.status is ActionStatus.WITHDRAWN:
                 self.actions.pop(key[1:33], None)
             elif key[1:33] in self.actions:

@@ -21,6 +21,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
+from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.forms import Operation
@@ -91,6 +92,13 @@ class Block:
     """Whether a market-wide stop may move a deadline."""
     deferred: Sequence[Transaction] = ()
     """The transactions that got ``block_full``."""
+
+    def changes_holders(self, asset: bytes) -> bool:
+        """Return whether a transaction moved an asset between holders, other than by an order or an option."""
+        moved = (each for each in self.movements[self.task_movements :] if each.asset == asset)
+        return any(
+            x.source != x.target and x.cause is not Cause.ORDER and x.operation != ExerciseOptions.code for x in moved
+        )
 
     def changed(self, kind: Any) -> Iterator[tuple[bytes, Any, Any]]:
         """Yield (key, row before, row after) for the changed rows of a kind; None where there is no row."""

@@ -254,7 +254,7 @@ class Reorganisations:
             elif now and now.terms.record_day != was.terms.record_day:
                 event = self.events[key[1:33]]
                 self.counts["stops: record dates that moved"] += 1
-                if not block.may_move(event.record_ms):
+                if block.rules_version >= 6 or not block.may_move(event.record_ms):
                     yield "a record date has moved without a stop"
                 event.terms = replace(event.terms, record_day=now.terms.record_day)
                 event.record_ms = block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms
@@ -281,7 +281,8 @@ class Reorganisations:
                 yield from self._compare_elections(block, event)
             if event.record_ms <= block.time_ms:
                 self.counts["reorganisations: transactions while a register was closed"] += len(block.operations)
-                if any(each.asset == event.terms.asset for each in block.movements[block.task_movements :]):
+                is_moved = any(each.asset == event.terms.asset for each in block.movements[block.task_movements :])
+                if block.changes_holders(event.terms.asset) or (is_moved and (event.tasks or block.rules_version < 6)):
                     yield f"a transaction moved {asset_text(event.terms.asset)} while its register was closed"
 
     def _compare_elections(self, block: Block, event: Event) -> Iterator[str]:

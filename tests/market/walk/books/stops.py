@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.corporate_actions import RecordDay
+from p2pledger.market.conditions.reorganisations import converting_assets
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueItem, Postponed
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -38,7 +39,8 @@ class Stops:
     def block(self, block: Block) -> Iterator[str]:
         if self.covers(block.time_ms):
             self._counts["stops: blocks in a stop"] += 1
-            for each in block.movements:
+            is_converting = block.rules_version >= 6 and bool(converting_assets(block.before))
+            for each in block.movements[block.task_movements * is_converting :]:  # A conversion completes.
                 if each.source != each.target and each.cause is not Cause.ORDER and not _is_pay_out(block, each):
                     yield f"units changed hands in a stop: {each}"
         elif current_stop(block.before):
