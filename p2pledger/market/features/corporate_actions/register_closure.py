@@ -111,7 +111,7 @@ def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int
     assert closure is not None, "the state is broken: a reorganisation has not closed its register"
     end_ms = closure.grace_end_ms or closure.record_ms
     is_late = not closure.grace_end_ms and place.time_ms > end_ms + CURE_MS
-    if is_late or is_hit(books, end_ms):
+    if (is_late or is_hit(books, end_ms)) and not require_asset(books, terms.asset).flags & AssetFlag.MATURED:
         change = Change(books, terms, circulating(books, terms.asset))
         has_options = any(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)))
         if terms.is_mandatory and (terms.price or (has_options and change.endangers_options)):
