@@ -308,7 +308,8 @@ cdef extern from "p2l.h" nogil:
         uint8_t *leaves
         size_t size
     int p2l_sweep_rows(p2l_state *state, unsigned table, p2l_sweep *sweep)
-    int p2l_index_instructions(p2l_state *state, const p2l_state *before, const p2l_state *after, int *is_done)
+    int p2l_index_instructions(p2l_state *state, const p2l_state *before, const p2l_state *after,
+                               const uint8_t *asset_cursor, size_t cursor_size, int *is_done)
 
 cdef extern from "messagepack.h" nogil:
     struct p2l_reader:
@@ -2191,9 +2192,12 @@ cdef class Branch(_State):
             free(sweep.leaves)
             self.leave()
 
-    def index_instructions(self, before, after):
+    def index_instructions(self, before, after, asset_cursor=b""):
         """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller."""
         cdef Version older = as_version(before), newer = as_version(after)
+        cdef bytes cursor = as_bytes(asset_cursor, "asset_cursor")
+        cdef const uint8_t *cursor_data = pointer(cursor)
+        cdef size_t cursor_size = len(cursor)
         cdef p2l_state *state = self.enter()
         cdef p2l_state *old_rows = NULL
         cdef p2l_state *new_rows = NULL
@@ -2202,7 +2206,7 @@ cdef class Branch(_State):
             old_rows = older.enter()
             new_rows = newer.enter()
             with nogil:
-                status = p2l_index_instructions(state, old_rows, new_rows, &is_done)
+                status = p2l_index_instructions(state, old_rows, new_rows, cursor_data, cursor_size, &is_done)
             self.finish(status)
             return is_done != 0
         finally:

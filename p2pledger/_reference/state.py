@@ -493,12 +493,14 @@ class Branch:
                 as_uint64(value, name)
         return 0, after, 2**64 - 1, []
 
-    def index_instructions(self, before: Version, after: Version) -> bool:
+    def index_instructions(self, before: Version, after: Version, asset_cursor: bytes = b"") -> bool:
         """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller.
 
-        This one always leaves it (market/features/indexes/maintenance.py).
+        The indexes by asset take only the rows up to `asset_cursor`, a table and key. This one always leaves it
+        (market/features/indexes/maintenance.py).
         """
         versions = _as_version(before), _as_version(after)
+        as_bytes(asset_cursor, "asset_cursor")
         with self._owned():
             for version in versions:
                 version.root()

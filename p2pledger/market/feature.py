@@ -277,7 +277,8 @@ class Follower(Generic[RowT]):
                 bytes or its name, in key order. It checks that the row is open and concerns ``change.asset``. It may do
                 a bounded part and return True to be called again. Except in CHECK it must not refuse (see
                 ``move.force``). If it writes rows in new units that would be visited later, it calls ``change.skip``
-    ``prefix``  the prefix of an asset's rows, if their keys allow it; otherwise all rows of the kind are scanned
+    ``prefix``  the prefix of an asset's rows, if their keys allow it. Otherwise the kind needs an index by asset
+                (``reading/asset_indexes.py``), which leaves out finished rows; without one, all of its rows are scanned
     ``gate``    the gate that adds it. It runs after the older followers of its stage, whose numbers are stored
     """
 
@@ -359,7 +360,9 @@ class Catalogue:
         self.encumbrancers = _joined(each.encumbrancers for each in self.features)
         self.retentions = _joined(each.retention for each in self.features)
         self.reorganisation = _joined(each.reorganisation for each in self.features)
-        self.indexes = by_table(_joined(each.indexes for each in self.features))
+        indexes = _joined(each.indexes for each in self.features)
+        self.indexes = by_table(indexes)
+        self.asset_indexes = tuple(each for each in indexes if each.followed is not None)
 
     def must_sign(self, books: Books, operation: Operation) -> Iterator[bytes]:
         """Yield the accounts that must sign any operation."""

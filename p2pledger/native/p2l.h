@@ -385,9 +385,10 @@ struct p2l_sweep {
 };
 int p2l_sweep_rows(struct p2l_state *state, unsigned table, struct p2l_sweep *sweep);
 
-/* Updates the indexes of instructions and crossings in `state` by what differs between two hashed states (instruction_indexes.c).
+/* Updates the indexes of instructions, offers and crossings in `state` by what differs between two hashed states
+ * (instruction_indexes.c). The indexes by asset take only the rows up to `asset_cursor`, a table and key; none if it is empty.
  * *is_done is 0 if a row cannot be read. Nothing is written then, unless that row belongs to an index. */
 int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
-                           int *is_done);
+                           const uint8_t *asset_cursor, size_t cursor_size, int *is_done);
 
 #endif

@@ -27,6 +27,7 @@ from p2pledger.market.features.netting import cycles
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.offers.ended import EndedOffer
+from p2pledger.market.features.offers.indexes import OFFERS_BY_ASSET
 from p2pledger.market.features.parties.indexes import SHARES
 from p2pledger.market.features.programs import host, receipts, running
 from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot
@@ -121,6 +122,8 @@ def rendered() -> str:
         "INDEX_PAGE_BYTES": PAGE_BYTES,
         "INDEX_SUBJECT_BYTES": SUBJECT_BYTES,
         **{f"INDEX_{name}": getattr(indexes, name).number for name in _INDEXES},
+        "INDEX_INSTRUCTIONS_BY_ASSET": indexes.INSTRUCTIONS_BY_ASSET.number,
+        "INDEX_OFFERS_BY_ASSET": OFFERS_BY_ASSET.number,
         "INDEX_CROSSINGS": CROSSINGS.number,
         "INDEX_SHARES": SHARES.number,
         "INDEX_SHARES_WIDTH": SHARES.width,

@@ -28,21 +28,24 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Holding, Table
+from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.governance.parameters import change_parameters
+from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.programs.host import ProgramPayment
 from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history.report import movements, told
 from p2pledger.market.holdings.movement import Purpose
+from p2pledger.market.reading.indexes import IndexPage, progress_key, progress_of
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Header, sign_batch
 from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, Gate
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id
@@ -153,6 +156,25 @@ class World:
 
     def __post_init__(self) -> None:
         self.version, self.spec = genesis_state(self.genesis), Chainspec.of(self.genesis)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        """A test may go back to earlier rules, which no network does. The later indexes would then become stale."""
+        super().__setattr__(name, value)
+        if name == "rules_version" and hasattr(self, "version"):
+            self._drop_later_indexes()
+
+    def _drop_later_indexes(self) -> None:
+        gate = Gate.OPEN_BUSINESS_FOLLOWS
+        if not gate.applies(self.rules_version) and progress_of(self.books, gate):
+            with self.version.branch() as branch:
+                branch.delete(Table.SHARED, progress_key(gate))
+                for index in CATALOGUE.asset_indexes:
+                    branch.delete_prefix(Table.SHARED, IndexPage.prefix(bytes((index.number,))))
+                self.version = branch.commit()
+
+    def keep(self, branch: core.Branch) -> None:
+        """Go on with rows that a test has written by hand, and index them as a block would."""
+        self.version, _ = update_indexes(CATALOGUE.indexes, self.version, branch.commit(), self.place, in_bulk=True)
 
     # Transactions
 

@@ -35,7 +35,7 @@ def add_debt(world, debtor, creditor, asset, amount):
         books = Books(branch)
         owe(books, world.place, debtor, creditor, asset, amount, DebtCause.PENALTY, salt() * 2)
         books.post(branch)
-        world.version = branch.commit()
+        world.keep(branch)
 
 
 class Mixture:

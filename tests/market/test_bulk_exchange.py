@@ -21,9 +21,10 @@ pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core le
 
 
 def limit_matches(monkeypatch, count):
-    monkeypatch.setattr(
-        transition, "BlockContext", lambda *given, gas: BlockContext(*given, gas=gas, matches=MatchBudget(count))
-    )
+    def context(*given, **named):
+        return BlockContext(*given, **named, matches=MatchBudget(count))
+
+    monkeypatch.setattr(transition, "BlockContext", context)
 
 
 def run_flows(kind, monkeypatch):

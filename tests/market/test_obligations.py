@@ -54,7 +54,7 @@ def owed(world: World, *debts: tuple[bytes, bytes, int], asset: bytes = CASH, cu
             owe(books, world.place, debtor, creditor, asset, amount, DebtCause.CONTRACT, reference, customer)
             identifiers.append(obligation_id(debtor, creditor, asset, DebtCause.CONTRACT, reference))
         books.post(branch)
-        world.version = branch.commit()
+        world.keep(branch)
     return identifiers
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
+from p2pledger import core
 from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -106,6 +107,8 @@ class BlockContext:
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
     gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
     effort: Effort = field(default_factory=Effort, compare=False, repr=False)
+    parent: core.Version | None = field(default=None, compare=False, repr=False)
+    """The state before the block, while a block is executed."""
 
     @property
     def as_of_ms(self) -> int:

@@ -151,7 +151,7 @@ def _execute(
     require_known(header.protocol_version, header.height)
     spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
     gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches})), terms.block_work
-    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas)
+    place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas, parent=parent)
     if place.has(Gate.FAULTS_ARE_CONTAINED):
         require_default_interpreter()
     parameters = spec.parameters

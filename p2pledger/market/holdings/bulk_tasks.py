@@ -11,6 +11,7 @@ first one lets ``agenda.py`` undo a task that fails. No ``Books.mark`` or ``Book
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from fractions import Fraction
 from itertools import chain, starmap
 from struct import iter_unpack
@@ -50,6 +51,15 @@ class TaskBooks(Books):
         self._assets_read = self._seen.get(Asset, {}) | self._assets_read
         self.post(self._branch)
         return self._branch
+
+    @contextmanager
+    def as_found(self) -> Iterator[core.Version]:
+        """Lend the state without the writes that these books have not posted, for comparing it with another."""
+        version = self._branch.savepoint()
+        try:
+            yield version
+        finally:
+            version.release()
 
     def assets_read(self, flag: int) -> list[bytes]:
         earlier = [asset for asset, row in self._assets_read.items() if row is not None and row.flags & flag]

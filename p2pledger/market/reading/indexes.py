@@ -19,6 +19,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
+from itertools import takewhile
 from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
 from p2pledger import core
@@ -37,9 +39,15 @@ EVERYBODY: Final = bytes(32)
 """The subject of rows that are few, and whose readers the row does not name."""
 COMPLETE: Final = b"\xff"
 """The cursor after all rows."""
-ON_REQUEST: Final = frozenset({Table.CREDIT})
+ON_REQUEST: Final = {
+    Table.CREDIT: Gate.VIEW_INDEXES,
+    Table.ORDER_BOOKS: Gate.OPEN_BUSINESS_FOLLOWS,
+    Table.LINKS: Gate.OPEN_BUSINESS_FOLLOWS,
+}
 """Tables whose rows change with every trade, while their subjects stay. Comparing them after each block would put
 Python on the hot path, so a rule that creates or deletes a row, or changes its subjects, calls ``request_indexing``."""
+GATES: Final = (Gate.VIEW_INDEXES, Gate.OPEN_BUSINESS_FOLLOWS)
+"""The gates that add indexes. After an upgrade, the older rows are indexed for each gate separately."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +72,8 @@ class IndexCount(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexProgress(PartRow):
-    """The rows up to ``cursor`` (a table's number and a key) are indexed. Views use the indexes once all are.
+    """Under ``progress_key``: the rows up to ``cursor`` (a table's number and a key) are in the indexes of one gate.
+    These indexes are used once all rows are.
 
     ``has_failed``: an index function had a fault. The indexes are no longer written or used.
     """
@@ -97,6 +106,8 @@ class Index(Generic[RowT]):
                   With 0 the index only counts the rows of each subject, which is not truncated then
     ``inputs``    other kinds in the same table, whose rows under the same key ``subjects`` reads
     ``prefix``    the first byte of the keys, if ``row`` is no ``PartRow`` and shares its table
+    ``gate``      the gate that adds it, one of ``GATES``
+    ``followed``  for an index by asset: the kind of row that followers find by it (``asset_indexes.py``)
     """
 
     number: int
@@ -105,6 +116,8 @@ class Index(Generic[RowT]):
     width: int = 6
     inputs: tuple[type[PartRow], ...] = ()
     prefix: bytes = b""
+    gate: Gate = Gate.VIEW_INDEXES
+    followed: type[Row] | None = None
 
     @property
     def row_prefix(self) -> bytes:
@@ -124,14 +137,25 @@ def at_height(height: int) -> bytes:
     return (height % 256**SUBJECT_BYTES).to_bytes(SUBJECT_BYTES, "big")
 
 
-def progress_of(books: Books) -> IndexProgress | None:
-    """Return None before the first block that has the indexes and a row for them."""
-    return books.row(IndexProgress, IndexProgress.key())
+@cache
+def progress_key(gate: Gate) -> bytes:
+    return IndexProgress.key(b"" if gate is Gate.VIEW_INDEXES else bytes((gate.since,)))
+
+
+def progress_of(books: Books, gate: Gate = Gate.VIEW_INDEXES) -> IndexProgress | None:
+    """Return None before the first block that has the gate's indexes and a row for them."""
+    return books.row(IndexProgress, progress_key(gate))
+
+
+def is_complete(books: Books, gate: Gate) -> bool:
+    """Return whether the indexes of a gate list all rows."""
+    progress = progress_of(books, gate)
+    return progress is not None and progress.cursor == COMPLETE
 
 
 def request_indexing(books: Books, place: BlockContext, table: Table) -> None:
     """Have the changes of a table in ``ON_REQUEST`` indexed at the end of this block."""
-    if place.has(Gate.VIEW_INDEXES):
+    if place.has(ON_REQUEST[table]):
         books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(place.height))
 
 
@@ -153,6 +177,13 @@ def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> It
         for _, data in pages:
             yield from (entry for entry in _split(index, data) if entry >= start)
         after, limit = pages[-1][0], min(2 * limit, 64)
+
+
+def key_parts(state: Readable, index: Index[Any], subject: bytes, start: bytes) -> Iterator[bytes]:
+    """Yield the parts of keys that are listed under a subject and are not below ``start``, in order."""
+    subject = subject[:SUBJECT_BYTES]
+    entries = stored_entries(state, index, subject + start)
+    return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
 
 
 def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[bytes, int]) -> None:

@@ -1,7 +1,7 @@
-/* Updates the indexes of instructions, customers' shares and crossings from the rows that a block changed.
+/* Updates the indexes of instructions, offers, customers' shares and crossings from the rows that a block changed.
  *
- * The reference is indexes.py of the features settlement, parties and links for the entries, and change_entries() in
- * market/reading/indexes.py for the pages. Both paths must write the same rows. */
+ * The reference is indexes.py of the features settlement, offers, parties and links for the entries, and
+ * change_entries() in market/reading/indexes.py for the pages. Both paths must write the same rows. */
 
 #include "market/instructions.h"
 
@@ -14,9 +14,10 @@ enum {
     PART = 6, /* bytes of an identifier in an entry */
     ENTRY = INDEX_SUBJECT_BYTES + PART,
     SHARE_ENTRY = INDEX_SUBJECT_BYTES + INDEX_SHARES_WIDTH,
+    ASSETS_SEEN = 64,
     COUNTED = 33,      /* a maker and an outcome */
     OUTCOME_ENDED = 3, /* cancelled or rejected; the other outcomes are the statuses of settlement */
-    INDEXES = INDEX_CROSSINGS + 1, /* Python updates some of these, which have no changes here */
+    INDEXES = INDEX_OFFERS_BY_ASSET + 1, /* Python updates some of these, which have no changes here */
 };
 
 struct buffer {
@@ -28,6 +29,11 @@ struct buffer {
 struct update {
     struct buffer changes[INDEXES], entries;
     int is_out_of_memory;
+    struct p2l_span asset_cursor; /* a table and key: later rows are not in the indexes by asset yet */
+    struct seen_asset {
+        uint8_t name[16], subject[32];
+        int is_known, is_money;
+    } assets[ASSETS_SEEN];
 };
 
 static int append(struct update *update, struct buffer *buffer, const uint8_t *bytes, size_t size)
@@ -115,12 +121,58 @@ static int note(struct update *update, int index, const uint8_t *subject, const 
     return append(update, &update->changes[index], change, sizeof change);
 }
 
-/* One entry for each participant, deliverer and receiver, however often it occurs. */
+/* Keeps one of each entry that was noted for a row, whose changes begin at `start`. */
+static void drop_repeated(struct buffer *changes, size_t start)
+{
+    size_t kept = start;
+    if (changes->size - start > ENTRY + 1)
+        qsort(changes->bytes + start, (changes->size - start) / (ENTRY + 1), ENTRY + 1, compare_entries);
+    for (size_t at = start; at < changes->size; at += ENTRY + 1) {
+        if (kept == start || memcmp(changes->bytes + kept - (ENTRY + 1), changes->bytes + at, ENTRY) != 0) {
+            memmove(changes->bytes + kept, changes->bytes + at, ENTRY + 1);
+            kept += ENTRY + 1;
+        }
+    }
+    changes->size = kept;
+}
+
+static int is_listed_by_asset(const struct update *update, int table, const uint8_t id[32])
+{
+    const struct p2l_span cursor = update->asset_cursor;
+    if (cursor.size == 0 || cursor.data[0] != table)
+        return cursor.size > 0 && cursor.data[0] > table;
+    return cursor.size == 1 + 32 && memcmp(id, cursor.data + 1, 32) <= 0;
+}
+
+/* Lists a row under an asset that is no money, as market/reading/asset_indexes.py does. */
+static int note_security(struct update *update, const struct p2l_state *state, int index, const uint8_t name[16],
+                         const uint8_t *id, int adds)
+{
+    struct seen_asset *asset = &update->assets[(name[0] + name[9] + 7 * name[10] + 31 * name[11]) % ASSETS_SEEN];
+    if (!asset->is_known || memcmp(asset->name, name, 16) != 0) {
+        struct p2l_span value;
+        uint64_t kind = UINT64_MAX;
+        if (p2l_state_get(state, ASSETS, name, &value)) {
+            struct p2l_reader reader = p2l_reader_over(value);
+            uint64_t count;
+            if (!p2l_read_array(&reader, &count) || !skip(&reader, 2) || !p2l_read_uint(&reader, &kind))
+                return 0;
+        }
+        memcpy(asset->name, name, 16);
+        asset->is_known = 1;
+        asset->is_money = kind == KIND_MONEY;
+        p2l_sha256_many(&(struct p2l_span){name, 16}, 1, asset->subject);
+    }
+    return asset->is_money || note(update, index, asset->subject, id, adds);
+}
+
+/* One entry for each participant, deliverer, receiver and security, however often it occurs. */
 static int note_open(struct update *update, const struct p2l_state *state, const uint8_t *id, int adds)
 {
-    struct buffer *changes = &update->changes[INDEX_OPEN_INSTRUCTIONS];
-    const size_t start = changes->size;
-    size_t kept = start;
+    struct buffer *by_account = &update->changes[INDEX_OPEN_INSTRUCTIONS];
+    struct buffer *by_asset = &update->changes[INDEX_INSTRUCTIONS_BY_ASSET];
+    const size_t accounts_start = by_account->size, assets_start = by_asset->size;
+    const int is_listed = is_listed_by_asset(update, INSTRUCTIONS, id);
     struct p2l_cursor cursor;
     struct p2l_span key, value;
     p2l_cursor_open(&cursor, state, AFFIRMATIONS, id, 32, NULL);
@@ -130,21 +182,35 @@ static int note_open(struct update *update, const struct p2l_state *state, const
     p2l_cursor_open(&cursor, state, LEGS, id, 32, NULL);
     while (p2l_cursor_next(&cursor, &key, &value)) {
         struct p2l_reader reader = p2l_reader_over(value);
-        const uint8_t *giver, *taker;
+        const uint8_t *giver, *taker, *asset;
         if (!p2l_read_versioned(&reader, 5) || !p2l_read_bytes(&reader, 32, &giver) ||
-            !p2l_read_bytes(&reader, 32, &taker) || !note(update, INDEX_OPEN_INSTRUCTIONS, giver, id, adds) ||
-            !note(update, INDEX_OPEN_INSTRUCTIONS, taker, id, adds))
+            !p2l_read_bytes(&reader, 32, &taker) || !p2l_read_bytes(&reader, 16, &asset) ||
+            !note(update, INDEX_OPEN_INSTRUCTIONS, giver, id, adds) ||
+            !note(update, INDEX_OPEN_INSTRUCTIONS, taker, id, adds) ||
+            (is_listed && !note_security(update, state, INDEX_INSTRUCTIONS_BY_ASSET, asset, id, adds)))
             return 0;
     }
-    if (changes->size > start)
-        qsort(changes->bytes + start, (changes->size - start) / (ENTRY + 1), ENTRY + 1, compare_entries);
-    for (size_t at = start; at < changes->size; at += ENTRY + 1) {
-        if (kept == start || memcmp(changes->bytes + kept - (ENTRY + 1), changes->bytes + at, ENTRY) != 0) {
-            memmove(changes->bytes + kept, changes->bytes + at, ENTRY + 1);
-            kept += ENTRY + 1;
-        }
-    }
-    changes->size = kept;
+    drop_repeated(by_account, accounts_start);
+    drop_repeated(by_asset, assets_start);
+    return 1;
+}
+
+/* An offer is listed under the securities that it gives and takes. */
+static int note_offer(struct update *update, const struct p2l_state *state, const uint8_t *id, struct p2l_span value,
+                      int adds)
+{
+    struct p2l_reader reader = p2l_reader_over(value);
+    const size_t start = update->changes[INDEX_OFFERS_BY_ASSET].size;
+    const uint8_t *gives, *takes;
+    uint64_t count;
+    if (value.data == NULL)
+        return 1;
+    if (!p2l_read_array(&reader, &count) || !skip(&reader, 2) || !p2l_read_bytes(&reader, 16, &gives) ||
+        !skip(&reader, 1) || !p2l_read_bytes(&reader, 16, &takes) ||
+        !note_security(update, state, INDEX_OFFERS_BY_ASSET, gives, id, adds) ||
+        !note_security(update, state, INDEX_OFFERS_BY_ASSET, takes, id, adds))
+        return 0;
+    drop_repeated(&update->changes[INDEX_OFFERS_BY_ASSET], start);
     return 1;
 }
 
@@ -220,6 +286,12 @@ static int note_changes(struct update *update, const struct p2l_state *before, c
     p2l_cursor_open(&new_rows, after, CROSSINGS, NULL, 0, NULL);
     while (p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
         if (!note_crossing(update, key.data, was, 0) || !note_crossing(update, key.data, is, 1))
+            return 0;
+    p2l_cursor_open(&old_rows, before, OFFERS, NULL, 0, NULL);
+    p2l_cursor_open(&new_rows, after, OFFERS, NULL, 0, NULL);
+    while (update->asset_cursor.size > 0 && p2l_cursors_differ(&old_rows, &new_rows, &key, &was, &is))
+        if (is_listed_by_asset(update, OFFERS, key.data) &&
+            !(note_offer(update, before, key.data, was, 0) && note_offer(update, after, key.data, is, 1)))
             return 0;
     p2l_cursor_open(&old_rows, before, INSTRUCTIONS, NULL, 0, NULL);
     p2l_cursor_open(&new_rows, after, INSTRUCTIONS, NULL, 0, NULL);
@@ -406,15 +478,16 @@ static int write_pages(struct update *update, struct p2l_state *state, int index
 }
 
 int p2l_index_instructions(struct p2l_state *state, const struct p2l_state *before, const struct p2l_state *after,
-                           int *is_done)
+                           const uint8_t *asset_cursor, size_t cursor_size, int *is_done)
 {
     const struct p2l_state *const states[] = {before, after};
-    struct update update = {0};
+    struct update update = {.asset_cursor = {asset_cursor, cursor_size}};
     *is_done = p2l_state_width(state, SHARED) == KEY;
     for (int i = 0; i < 2; i++)
         *is_done = *is_done && p2l_state_width(states[i], INSTRUCTIONS) == 32 &&
                    p2l_state_width(states[i], LEGS) == 36 && p2l_state_width(states[i], AFFIRMATIONS) == 64 &&
-                   p2l_state_width(states[i], CROSSINGS) == 32 && p2l_state_width(states[i], BENEFICIARIES) == 80;
+                   p2l_state_width(states[i], CROSSINGS) == 32 && p2l_state_width(states[i], BENEFICIARIES) == 80 &&
+                   p2l_state_width(states[i], OFFERS) == 32 && p2l_state_width(states[i], ASSETS) == 16;
     *is_done = *is_done && note_changes(&update, before, after) && write_counts(&update, state);
     for (int index = 0; index < INDEXES; index++) {
         *is_done = *is_done && (index == INDEX_OUTCOME_COUNTS || write_pages(&update, state, index));

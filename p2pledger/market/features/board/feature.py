@@ -7,6 +7,7 @@ from typing import Final
 from p2pledger.market.conditions.postings import Listed, Negotiation, PostingOf, PostingRow
 from p2pledger.market.feature import Feature, Identified, NotApplicable, View
 from p2pledger.market.features.board import views
+from p2pledger.market.features.board.indexes import POSTINGS_BY_ASSET
 from p2pledger.market.features.board.invariants import check_board
 from p2pledger.market.features.board.reorganisation import FOLLOWERS
 from p2pledger.market.features.board.rules import RULES, expire_posting
@@ -33,7 +34,7 @@ BOARD: Final = Feature(
         View("board", views.board, (AssetName("security", optional=True), _AFTER), Tells.PUBLIC),
         View("negotiations", views.negotiations, (Account("party"), _AFTER), Tells.OWN),
     ),
-    indexes=(),
+    indexes=(POSTINGS_BY_ASSET,),
     invariants=(check_board,),
     encumbrancers=NotApplicable("the units of a quote are set aside by its standing offer"),
     tasks=views.tasks,

@@ -45,7 +45,7 @@ CONTRACTS: Final = Feature(
         View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
         View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
     ),
-    indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS),
+    indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS, *indexes.BY_ASSET),
     invariants=(check_contracts,),
     encumbrancers=(Encumbrancer("contract", Bucket.PLEDGED, Table.CONTRACTS, key=ContractRow.key),),
     tasks=reports.tasks,

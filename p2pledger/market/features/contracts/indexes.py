@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from functools import lru_cache
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.contracts.rows import ContractOf, ContractRow, ContractStatus, MarginRow
+from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts.rows import ContractOf, ContractRow, ContractStatus, MarginRow, Pledged
+from p2pledger.market.features.contracts.terms import named_assets
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.asset_indexes import by_asset, without_money
 from p2pledger.market.reading.indexes import Index
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 
 
 def _accounts_if_open(books: Books, key: bytes, row: ContractRow) -> Iterator[bytes]:
@@ -24,8 +29,30 @@ def _accounts_if_waiting(books: Books, key: bytes, margin: MarginRow) -> Iterato
         yield from (row.terms.by, row.terms.other, *row.terms.publishers)
 
 
+@lru_cache(maxsize=1_024)
+def _assets_of_terms(encoded: bytes) -> tuple[bytes, ...]:
+    """Each event changes a contract's row, and decoding its terms is slow."""
+    return tuple(named_assets(Terms.decode(encoded, NEWEST_RULES)))
+
+
+def _assets_if_open(books: Books, key: bytes, row: ContractRow) -> Iterator[bytes]:
+    if not row.ended_ms:
+        yield from _assets_of_terms(row.terms.terms)
+        yield from (each.asset for each in row.owed)
+
+
+def _accepted_assets(books: Books, key: bytes, row: MarginRow) -> Iterator[bytes]:
+    yield row.terms.money
+    yield from (each.asset for each in (*row.terms.eligible, *row.received))
+
+
 OPEN_CONTRACTS: Final = Index(16, ContractRow, _accounts_if_open)
 WAITING_MARGINS: Final = Index(17, MarginRow, _accounts_if_waiting)
+BY_ASSET: Final = (
+    by_asset(42, ContractRow, _assets_if_open),
+    by_asset(43, MarginRow, _accepted_assets),
+    by_asset(44, Pledged, lambda books, key, row: without_money(books, key[65:81])),
+)
 
 
 def open_contracts(read: Reading, accounts: Collection[bytes]) -> Iterator[tuple[bytes, ContractRow]]:

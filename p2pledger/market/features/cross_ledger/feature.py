@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions import cross_ledger as rows
 from p2pledger.market.feature import Encumbrancer, Feature, MovementCauses, View
 from p2pledger.market.features.cross_ledger import relaying, reports, units, views, voting
+from p2pledger.market.features.cross_ledger.indexes import TRADES_BY_ASSET
 from p2pledger.market.features.cross_ledger.invariants import check_cross_ledger
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE
@@ -49,7 +50,7 @@ CROSS_LEDGER: Final = Feature(
         View("cross_trade", views.cross_trade, (Reference("trade"),), Tells.OWN),
         View("cross_trades", views.cross_trades, (Account("party", optional=True), Blob("after", 0, 32)), Tells.OWN),
     ),
-    indexes=(),
+    indexes=(TRADES_BY_ASSET,),
     invariants=(check_cross_ledger,),
     encumbrancers=(Encumbrancer("earmark", Bucket.PLEDGED, Table.LEDGER_LINKS, key=rows.trade_key),),
     tasks=reports.tasks,

@@ -12,6 +12,7 @@ from p2pledger.market.feature import (
     View,
 )
 from p2pledger.market.features.drafts import rules, views
+from p2pledger.market.features.drafts.indexes import OPEN_DRAFTS
 from p2pledger.market.features.drafts.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.readers import Tells
@@ -36,7 +37,7 @@ def declare_drafts(catalogue: Catalogue) -> Feature:
                 "posted_drafts", views.posted_drafts, (Account("party"), Reference("after", optional=True)), Tells.OWN
             ),
         ),
-        indexes=(),
+        indexes=(OPEN_DRAFTS,),
         invariants=(),
         encumbrancers=_NO_UNITS,
         tasks=views.draft_tasks,

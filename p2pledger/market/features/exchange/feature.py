@@ -8,6 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.feature import Encumbrancer, Feature, Identified, NotApplicable, View, is_public
 from p2pledger.market.features.exchange import rows, views
 from p2pledger.market.features.exchange.causes import CAUSES
+from p2pledger.market.features.exchange.indexes import BOOKS_BY_ASSET
 from p2pledger.market.features.exchange.invariants import check_books, check_orders
 from p2pledger.market.features.exchange.matching import expire_order, withdraw_for_order
 from p2pledger.market.features.exchange.order_rules import CancelTradingOrderRule, EnterTradingOrderRule
@@ -78,7 +79,7 @@ EXCHANGE: Final = Feature(
         View("traders", views.traders, (Account("venue"), Account("after", optional=True)), Tells.OWN),
         View("venue_standing", views.venue_standing, (Account("venue"), views.ACCOUNTS), Tells.OWN),
     ),
-    indexes=(),
+    indexes=(BOOKS_BY_ASSET,),
     invariants=(check_orders, check_books),
     encumbrancers=(
         Encumbrancer(

@@ -28,6 +28,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, work_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.reading.indexes import request_indexing
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -84,6 +85,7 @@ def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int
         _wake_at(book, place.time_ms + DELISTED_MS)
     elif row.phase is BookPhase.DELISTED:
         books.put(BookRow, BookRow.key(reference), None)
+        request_indexing(books, place, BookRow.table)
         books.put(Ticker, Ticker.key(reference), None)
         books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), reference), None)
         books.put(BookOfVenue, BookOfVenue.key(row.venue, reference), None)

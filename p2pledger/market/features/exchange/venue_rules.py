@@ -25,6 +25,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.terms import book_of_terms
 from p2pledger.market.features.exchange.uncrossing import begin, next_stage, require_idle
+from p2pledger.market.reading.indexes import request_indexing
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, HaltBook, SetBook, SetBookPhase
 from p2pledger.primitives.reasons import Reason
@@ -83,6 +84,7 @@ class SetBookRule:
             listed = books.rows(BookOfSecurity, BookOfSecurity.prefix(row.security, row.venue))
             if len(list(islice(listed, MAX_BOOKS_OF_A_SECURITY))) == MAX_BOOKS_OF_A_SECURITY:
                 raise Refused(Reason.BAD_BOOK, f"a venue has at most {MAX_BOOKS_OF_A_SECURITY} books of one security")
+            request_indexing(books, place, BookRow.table)
             books.put(BookOfSecurity, BookOfSecurity.key(row.security, row.venue, identifier), BookOfSecurity())
             books.put(BookOfSymbol, BookOfSymbol.key(symbol_key(row.symbol), identifier), BookOfSymbol())
             books.put(BookOfVenue, BookOfVenue.key(row.venue, identifier), BookOfVenue())

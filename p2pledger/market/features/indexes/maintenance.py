@@ -2,14 +2,15 @@
 
 The work is proportional to the block's writes. The compiled core does it for ``CORE_TABLES``.
 
-After an upgrade, each block also indexes ``BATCH`` older rows. A changed row beyond the cursor is left to its batch.
-The scheduled task only asks for the next block, so it causes no backlog. Views scan until the last batch is done.
+After an upgrade, each block also indexes ``BATCH`` older rows for each gate that has added indexes. A changed row
+beyond that gate's cursor is left to its batch. The scheduled task only asks for the next block, so it causes no
+backlog. Views and reorganisations scan until the last batch is done.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from p2pledger import core
@@ -24,19 +25,24 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.indexes import (
     COMPLETE,
+    GATES,
     ON_REQUEST,
     Index,
     IndexCount,
     IndexesByTable,
     IndexProgress,
     IndexRequest,
+    by_table,
     change_entries,
+    progress_key,
     progress_of,
     stored_entries,
 )
 from p2pledger.primitives.chain.versions import Gate
 
-CORE_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.AFFIRMATIONS, Table.BENEFICIARIES, Table.CROSSINGS})
+CORE_TABLES: Final = frozenset(
+    {Table.INSTRUCTIONS, Table.AFFIRMATIONS, Table.BENEFICIARIES, Table.CROSSINGS, Table.OFFERS}
+)
 """The tables whose indexes the compiled core updates."""
 BATCH: Final = 512
 """Older rows that one block indexes. Four legs of an instruction count as one more row."""
@@ -46,6 +52,12 @@ _PAGE: Final = 1_000
 _Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
 _Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """A key, and its row before and after a block."""
+_Cursors: TypeAlias = Mapping[Gate, bytes]
+"""The cursor of each gate in force."""
+
+
+def _added_by(sources: IndexesByTable, gate: Gate) -> IndexesByTable:
+    return by_table(each for kinds in sources.values() for kind in kinds.values() for each in kind if each.gate is gate)
 
 
 def _indexes_of(sources: IndexesByTable, table: Table, key: bytes) -> tuple[Index[Any], ...]:
@@ -67,14 +79,15 @@ def _rows_after(sources: IndexesByTable, state: Readable, cursor: bytes) -> Iter
 
 
 def _note(
-    sources: IndexesByTable, changes: _Changes, books: Books, table: Table, key: bytes, data: bytes | None, sign: int
+    indexes: Sequence[Index[Any]], changes: _Changes, books: Books, key: bytes, data: bytes | None, sign: int
 ) -> None:
-    if data is not None and (indexes := _indexes_of(sources, table, key)):
+    if data is not None and indexes:
         row = decoded_row(indexes[0].row, data)
         for index in indexes:
-            counts = changes[index]
-            for entry in index.entries_of(books, key, row):
-                counts[entry] += sign
+            if entries := index.entries_of(books, key, row):
+                counts = changes[index]
+                for entry in entries:
+                    counts[entry] += sign
 
 
 def _needs_indexing(parent: core.Version, version: core.Version, table: Table) -> bool:
@@ -105,15 +118,18 @@ def _changed_rows(
 
 
 def _changes(
-    sources: IndexesByTable, parent: core.Version, version: core.Version, tables: Iterable[Table], cursor: bytes
+    sources: IndexesByTable, parent: core.Version, version: core.Version, tables: Iterable[Table], cursors: _Cursors
 ) -> _Changes:
     changes: _Changes = defaultdict(Counter)
     before, after = Books(parent), Books(version)
+    is_complete = len(cursors) == len(GATES) and all(each == COMPLETE for each in cursors.values())
     for table in tables:
         for key, old, new in _changed_rows(sources, parent, version, table):
-            if _position(table, key) <= cursor:
-                _note(sources, changes, before, table, key, old, -1)
-                _note(sources, changes, after, table, key, new, 1)
+            indexes = _indexes_of(sources, table, key)
+            if not is_complete:
+                indexes = tuple(each for each in indexes if _position(table, key) <= cursors.get(each.gate, b""))
+            _note(indexes, changes, before, key, old, -1)
+            _note(indexes, changes, after, key, new, 1)
     return changes
 
 
@@ -121,53 +137,59 @@ def _add_batch(sources: IndexesByTable, changes: _Changes, version: core.Version
     """Note the entries of the next older rows, and return the new cursor."""
     books, cost = Books(version), 0
     for table, key, data in _rows_after(sources, version, cursor):
-        _note(sources, changes, books, table, key, data, 1)
+        _note(_indexes_of(sources, table, key), changes, books, key, data, 1)
         cost += 1 + (decoded_row(InstructionRow, data).legs_there // 4 if table is InstructionRow.table else 0)
         if cost >= BATCH:
             return _position(table, key)
     return COMPLETE
 
 
+def _first_cursor(sources: IndexesByTable, parent: core.Version, gate: Gate) -> bytes:
+    return b"" if any(parent.count(table) and _is_indexed(sources, table, (gate,)) for table in sources) else COMPLETE
+
+
+def _is_indexed(sources: IndexesByTable, table: int, gates: Container[Gate]) -> bool:
+    return table in sources and any(each.gate in gates for kind in sources[Table(table)].values() for each in kind)
+
+
 def update_indexes(
     sources: IndexesByTable, parent: core.Version, version: core.Version, place: BlockContext, *, in_bulk: bool
 ) -> tuple[core.Version, tuple[Fault, ...]]:
     """Return the state after a block with its indexes, and the fault of an index function if there was one."""
-    if not place.has(Gate.VIEW_INDEXES):
+    books = Books(version)
+    stored = {gate: progress_of(books, gate) for gate in GATES if place.has(gate)}
+    if not stored or any(row and row.has_failed for row in stored.values()):
         return version, ()
-    stored = progress_of(Books(version))
-    changed = [Table(table) for table in version.changed_tables(parent) if table in sources]
+    cursors = {gate: row.cursor if row else _first_cursor(sources, parent, gate) for gate, row in stored.items()}
+    unfinished = [gate for gate, cursor in cursors.items() if cursor != COMPLETE]
+    changed = [Table(table) for table in version.changed_tables(parent) if _is_indexed(sources, table, cursors)]
     tables = [table for table in changed if _needs_indexing(parent, version, table)]
-    if stored is None:
-        has_older_rows = any(parent.count(table) for table in sources)
-        cursor = b"" if has_older_rows else COMPLETE
-    elif stored.has_failed:
-        return version, ()
-    else:
-        cursor = stored.cursor
-    if cursor == COMPLETE and not tables:
+    if not (unfinished or tables):
         return version, ()
     faults: tuple[Fault, ...] = ()
     with version.branch() as branch:
-        needs_core = cursor == COMPLETE and not CORE_TABLES.isdisjoint(tables)
-        is_done_by_core = needs_core and in_bulk and branch.index_instructions(parent, version)
+        needs_core = Gate.VIEW_INDEXES not in unfinished and not CORE_TABLES.isdisjoint(tables)
+        asset_cursor = cursors.get(Gate.OPEN_BUSINESS_FOLLOWS, b"")
+        is_done_by_core = needs_core and in_bulk and branch.index_instructions(parent, version, asset_cursor)
         try:
             rest = [table for table in tables if not (is_done_by_core and table in CORE_TABLES)]
-            changes = _changes(sources, parent, version, rest, cursor)
-            progress = IndexProgress(
-                _add_batch(sources, changes, version, cursor) if stored and cursor != COMPLETE else cursor
-            )
+            changes = _changes(sources, parent, version, rest, cursors)
+            for gate in unfinished:
+                if stored[gate] or place.has(Gate.OPEN_BUSINESS_FOLLOWS):  # Version 5 begins one block later.
+                    cursors[gate] = _add_batch(_added_by(sources, gate), changes, version, cursors[gate])
         except Exception as error:
             # Only a node whose core did its part knows that the fault is not in the part that the core replaces.
             faults = (contain(error, place, "index", b"", is_final=is_done_by_core or not needs_core),)
-            changes, progress = defaultdict(Counter), IndexProgress(b"", has_failed=True)
+            changes, cursors = defaultdict(Counter), dict.fromkeys(cursors, b"")
         for index, counts in changes.items():
             change_entries(branch, index, counts)
-        if progress != stored:
-            books = Books(branch)
-            books.put(IndexProgress, IndexProgress.key(), progress)
-            if progress.cursor != COMPLETE and not faults:
-                schedule(books, place.time_ms + 1, DueKind.INDEX_ROWS, bytes(32))
-            books.post(branch)
+        books = Books(branch)
+        for gate, cursor in cursors.items():
+            if (progress := IndexProgress(cursor, has_failed=bool(faults))) != stored[gate]:
+                books.put(IndexProgress, progress_key(gate), progress)
+                if cursor != COMPLETE and not faults:
+                    schedule(books, place.time_ms + 1, DueKind.INDEX_ROWS, bytes(32))
+        books.post(branch)
         indexed = branch.commit()
     version.release()
     return indexed, faults
@@ -179,17 +201,18 @@ def request_block(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def check_indexes(catalogue: Catalogue, state: Readable) -> Iterator[str]:
-    """Check that each index has exactly the entries of the rows up to the cursor, in order."""
-    books, sources = Books(state), catalogue.indexes
-    progress = progress_of(books) or IndexProgress(b"")
-    if progress.has_failed:
-        yield "the indexes were abandoned after a fault"
-        return
+    """Check that each index has exactly the entries of the rows up to its gate's cursor, in order."""
+    books = Books(state)
     expected: _Changes = defaultdict(Counter)
-    for table, key, data in _rows_after(sources, state, b""):
-        if _position(table, key) > progress.cursor:
-            break
-        _note(sources, expected, books, table, key, data, 1)
+    for gate in GATES:
+        sources, progress = _added_by(catalogue.indexes, gate), progress_of(books, gate) or IndexProgress(b"")
+        if progress.has_failed:
+            yield "the indexes were abandoned after a fault"
+            return
+        for table, key, data in _rows_after(sources, state, b""):
+            if _position(table, key) > progress.cursor:
+                break
+            _note(_indexes_of(sources, table, key), expected, books, key, data, 1)
     for index in (index for feature in catalogue.features for index in feature.indexes):
         if index.width:
             agrees = list(stored_entries(state, index)) == sorted(expected[index].elements())

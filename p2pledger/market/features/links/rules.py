@@ -39,6 +39,7 @@ from p2pledger.market.features.accounts.conservation import Finding
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.market.reading.indexes import request_indexing
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
@@ -157,6 +158,7 @@ class AgreeLinkRule:
         books.asset(instrument + source)  # The limit is in its units, so its register must be open.
         present = books.row(Link, key) or Link(0, 0, False)
         books.put(Link, key, replace(present, limit=operation.limit, until_ms=operation.until_ms, is_open=True))
+        request_indexing(books, place, Link.table)
 
 
 class EndLinkRule:

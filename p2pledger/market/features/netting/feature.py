@@ -18,6 +18,7 @@ from p2pledger.market.features.netting.cover import CoverOutturn, Debt
 from p2pledger.market.features.netting.cycles import Brings, CycleRow, Entry, Gives, Net, Short
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.netting.guarantees import Guarantee, GuaranteeSum, review_guarantee
+from p2pledger.market.features.netting.indexes import GUARANTEES_BY_ASSET
 from p2pledger.market.features.netting.invariants import check_netting
 from p2pledger.market.features.netting.reorganisation import FOLLOWERS
 from p2pledger.market.features.netting.retention import RETENTIONS, CycleRemains
@@ -75,7 +76,7 @@ NETTING: Final = Feature(
         View("losses", views.losses, (_MARKET, Account("member")), Tells.OWN),
         View("losses_page", views.losses_page, (_MARKET, Account("member"), CURSOR), Tells.OWN),
     ),
-    indexes=(),
+    indexes=(GUARANTEES_BY_ASSET,),
     invariants=(check_netting,),
     encumbrancers=(
         Encumbrancer("cycle", Bucket.PAID_IN, Table.NETTING, key=market_key_of),

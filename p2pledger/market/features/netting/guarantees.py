@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import islice
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -46,6 +46,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.schema.forms import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"
 _MAX_REVIEWS: Final = 64
@@ -54,12 +55,16 @@ _MAX_REVIEWS: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Guarantee(PartRow):
-    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative."""
+    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative.
+
+    ``assets`` are those of the side's legs, by which a reorganisation finds it. Older rows get them when reviewed.
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 11
 
     cost: int
+    assets: Annotated[tuple[bytes, ...], since(6)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,12 +111,20 @@ def replacement_cost(prices: Prices, legs: Sequence[LegRow], account: bytes) -> 
 def set_cost(books: Books, market: MarketRow, account: bytes, side: bytes, cost: int | None) -> None:
     """Record the replacement cost of a side. None releases the side."""
     key = Guarantee.key(market.id, account, side)
-    before, after = books.row(Guarantee, key), None if cost is None else Guarantee(min(max(0, cost), U64_MAX))
+    before = books.row(Guarantee, key)
+    after = None if cost is None else Guarantee(min(max(0, cost), U64_MAX), before.assets if before else ())
     if before != after:
         total = guaranteed_cost(books, market, account) + (after.cost if after else 0) - (before.cost if before else 0)
         books.put(Guarantee, key, after)
         encoded = GuaranteeSum(total.to_bytes((total.bit_length() + 7) // 8, "big"))
         books.put(GuaranteeSum, GuaranteeSum.key(market.id, account), encoded if total else None)
+
+
+def note_assets(books: Books, key: bytes) -> None:
+    """Record the assets of a side's present legs."""
+    row, assets = books.row(Guarantee, key), tuple(sorted({leg.asset for leg in legs_of(books, key[49:])}))
+    if row is not None and row.assets != assets:
+        books.put(Guarantee, key, replace(row, assets=assets))
 
 
 def novate_within_caps(
@@ -144,7 +157,7 @@ def novate_within_caps(
     for account, side in sides.items():
         link_piece(books, side.identifier, trade.identifier)
         set_cost(books, market, account, side.identifier, costs.get(account, 0))
-        _schedule_review(books, place, market, side.identifier)
+        _schedule_review(books, place, market, account, side.identifier)
     return sides
 
 
@@ -169,12 +182,14 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
             return row
         cost = replacement_cost(Prices(books, market, place.time_ms), legs, account)
         set_cost(books, market, account, identifier, cost or 0)
-        _schedule_review(books, place, market, identifier)
+        _schedule_review(books, place, market, account, identifier)
     calendar = require_calendar(books, market.name)
     return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(place.time_ms))))
 
 
-def _schedule_review(books: Books, place: BlockContext, market: MarketRow, side: bytes) -> None:
+def _schedule_review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
+    if place.has(Gate.OPEN_BUSINESS_FOLLOWS):
+        note_assets(books, Guarantee.key(market.id, account, side))
     closes_ms = next_cycle_ms(books, require_calendar(books, market.name), 0, place.time_ms + 2)
     schedule(books, min(closes_ms, U64_MAX) - 1, DueKind.REVIEW_GUARANTEE, side)
 
@@ -190,7 +205,7 @@ def review_guarantee(books: Books, place: BlockContext, reference: bytes) -> int
     if account is None or books.row(Guarantee, Guarantee.key(market.id, account, reference)) is None:
         return 1
     if _review(books, place, market, account, Trade(reference, row, legs)):
-        _schedule_review(books, place, market, reference)
+        _schedule_review(books, place, market, account, reference)
     return len(legs)
 
 

@@ -18,7 +18,13 @@ from p2pledger.market.feature import Busy, Follower, Stage
 from p2pledger.market.features.netting.cover import CoverOutturn, Prices, add_debt, haircuts_of
 from p2pledger.market.features.netting.cycles import Net, cycle_id
 from p2pledger.market.features.netting.debts import carry
-from p2pledger.market.features.netting.guarantees import Guarantee, replacement_cost, review_guarantee, set_cost
+from p2pledger.market.features.netting.guarantees import (
+    Guarantee,
+    note_assets,
+    replacement_cost,
+    review_guarantee,
+    set_cost,
+)
 from p2pledger.market.features.settlement.rows import Processing, legs_of, require_instruction
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.primitives.chain.versions import Gate
@@ -67,9 +73,15 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
             carry(books, place, market, account, market.central_counterparty, cost)
 
 
+def _note_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
+    """A later reorganisation of an outturn must find the transformed side."""
+    note_assets(books, key)
+
+
 FOLLOWERS: Final = (
     Busy(is_in_cycle),
     Follower(Guarantee, Stage.CANCEL, _review_cancelled, lambda _: Guarantee.prefix()),
     Follower(Encumbrance, Stage.PREPARE, _keep_as_cover, bytes),
     Follower(Guarantee, Stage.FOLLOW, _release_cancelled, lambda _: Guarantee.prefix()),
+    Follower(Guarantee, Stage.FOLLOW, _note_outturns, lambda _: Guarantee.prefix(), Gate.OPEN_BUSINESS_FOLLOWS),
 )

@@ -10,6 +10,7 @@ from p2pledger.market.feature import Encumbrancer, Feature, Identified, NotAppli
 from p2pledger.market.features.obligations import views
 from p2pledger.market.features.obligations.causes import CAUSES
 from p2pledger.market.features.obligations.collection import collect_debts
+from p2pledger.market.features.obligations.indexes import BY_ASSET
 from p2pledger.market.features.obligations.invariants import check_obligations
 from p2pledger.market.features.obligations.reorganisation import FOLLOWERS
 from p2pledger.market.features.obligations.rows import Claimable, Obligation, OwedBy, OwedTo
@@ -25,7 +26,7 @@ OBLIGATIONS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.COLLECT_DEBTS: collect_debts},
     views=(View("obligations", views.obligations, (Account("party"), Blob("after", 0, PART_KEY_WIDTH)), Tells.OWN),),
-    indexes=(),
+    indexes=BY_ASSET,
     invariants=(check_obligations,),
     encumbrancers=(Encumbrancer("obligation", Bucket.PAID_IN, Table.OBLIGATIONS, key=Obligation.key),),
     tasks=views.tasks,

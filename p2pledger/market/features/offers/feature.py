@@ -14,6 +14,7 @@ from p2pledger.market.feature import (
 )
 from p2pledger.market.features.offers.causes import CAUSES
 from p2pledger.market.features.offers.ended import EndedOffer
+from p2pledger.market.features.offers.indexes import OFFERS_BY_ASSET
 from p2pledger.market.features.offers.invariants import check_offers
 from p2pledger.market.features.offers.reorganisation import FOLLOWERS
 from p2pledger.market.features.offers.rules import RULES, OfferRow, expire_offer, withdraw_for_order
@@ -28,7 +29,7 @@ OFFERS: Final = Feature(
     rules=RULES,
     scheduled_tasks={DueKind.OFFER_EXPIRY: expire_offer},
     views=(),
-    indexes=(),
+    indexes=(OFFERS_BY_ASSET,),
     invariants=(check_offers,),
     encumbrancers=(Encumbrancer("offer", Bucket.ESCROWED, Table.OFFERS, withdraw=withdraw_for_order),),
     tasks=_UNTIL_TAKEN,

@@ -65,7 +65,7 @@ def declare_orders(catalogue: Catalogue) -> Feature:
             View("party_orders", views.party_orders, (Account("party"), Reference("after", optional=True)), Tells.OWN),
             View("explain", views.explain, _EXPLAIN, Tells.PUBLIC),
         ),
-        indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS),
+        indexes=(indexes.RELEASES, indexes.ORDERS_NAMING, indexes.APPEALED_ORDERS, indexes.ORDERS_BY_ASSET),
         invariants=(check_orders, check_bucket_sums),
         encumbrancers=NotApplicable("frozen units stay in their bucket, and a guard stops their movement"),
         tasks=reports.tasks,

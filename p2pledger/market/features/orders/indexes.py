@@ -1,4 +1,4 @@
-"""The indexes of regulatory orders: by the accounts that they name, by what they lift, and by who hears appeals."""
+"""The indexes of regulatory orders: by account, by the order that they lift, by who hears appeals, and by asset."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver, OrderRow, OrderStatus
+from p2pledger.market.reading.asset_indexes import by_asset
 from p2pledger.market.reading.indexes import EVERYBODY, Index
 
 
@@ -24,3 +25,5 @@ def _regulators_if_appealed(books: Books, key: bytes, row: OrderRow) -> Iterator
 RELEASES: Final = Index(24, OrderRow, lambda books, key, row: (row.lifts,) if row.lifts else ())
 ORDERS_NAMING: Final = Index(30, OrderRow, _accounts_named)
 APPEALED_ORDERS: Final = Index(31, OrderRow, _regulators_if_appealed)
+ORDERS_BY_ASSET: Final = by_asset(52, OrderOver, lambda books, key, row: {key[32:48]} - {EVERY_ASSET}, 48)
+"""An order over all assets need not follow a reorganisation."""

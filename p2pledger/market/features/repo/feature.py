@@ -37,7 +37,7 @@ REPO: Final = Feature(
         View("repos", views.repos, (Account("party"), Reference("after", optional=True)), Tells.OWN),
         View("repo", views.repo, (Reference("repo"),), Tells.OWN),
     ),
-    indexes=(indexes.LATE_REPOS, indexes.WAITING_AGREEMENTS, indexes.REPO_DEBTS),
+    indexes=(indexes.LATE_REPOS, indexes.WAITING_AGREEMENTS, indexes.REPO_DEBTS, *indexes.BY_ASSET),
     invariants=(check_repos,),
     encumbrancers=(
         Encumbrancer("repo", Bucket.PLEDGED, Table.REPOS, key=RepoRow.key),

@@ -24,7 +24,7 @@ from p2pledger.market.features.settlement.credit.commitments import (
     end_for_order,
     return_due,
 )
-from p2pledger.market.features.settlement.credit.indexes import GRANTED
+from p2pledger.market.features.settlement.credit.indexes import CREDIT_BY_ASSET, GRANTED
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.fails import rules as fail_rules
 from p2pledger.market.features.settlement.fails import views as fail_views
@@ -108,6 +108,10 @@ SETTLEMENT: Final = Feature(
         indexes.MANDATES,
         indexes.MARKET_CLAIMS,
         *GRANTED,
+        indexes.INSTRUCTIONS_BY_ASSET,
+        indexes.CLAIMS_BY_ASSET,
+        indexes.CONSENTS_BY_ASSET,
+        *CREDIT_BY_ASSET,
     ),
     invariants=(check_settlement,),
     encumbrancers=(

@@ -1,6 +1,6 @@
 """The indexes of instructions, penalties and market claims.
 
-The core computes the entries of the first five itself (``native/market/instruction_indexes.c``): keep both in sync.
+The core computes the entries of the first six itself (``native/market/instruction_indexes.c``): keep both in sync.
 """
 
 from __future__ import annotations
@@ -9,18 +9,21 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.market.conditions.corporate_actions import ActionRow, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow
+from p2pledger.market.features.settlement.fails.parts import PartialConsent
 from p2pledger.market.features.settlement.fails.penalty_rows import Mandate, Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
+    LegRow,
     Processing,
     legs_of,
     participants_of,
 )
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.reading.asset_indexes import by_asset, without_money
 from p2pledger.market.reading.indexes import EVERYBODY, Index, at_height
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
@@ -35,6 +38,11 @@ def _accounts_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator
     if row.is_open and row.is_principal:
         yield from (account for account, _ in participants_of(books, key))
         yield from (account for leg in legs_of(books, key) for account in (leg.giver, leg.taker))
+
+
+def _securities_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
+    if row.is_open and row.is_principal:
+        yield from without_money(books, *{leg.asset for leg in legs_of(books, key)})
 
 
 def _height_if_settled(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:
@@ -59,6 +67,7 @@ REFERENCES: Final = Index(
 )
 SETTLED_INSTRUCTIONS: Final = Index(3, InstructionRow, _height_if_settled)
 OUTCOME_COUNTS: Final = Index(4, InstructionRow, lambda books, key, row: (row.by + bytes((outcome_of(row),)),), 0)
+INSTRUCTIONS_BY_ASSET: Final = by_asset(32, InstructionRow, _securities_if_open, followed=LegRow)
 
 
 def _sides_and_maker(books: Books, key: bytes, penalty: Penalty) -> Iterator[bytes]:
@@ -77,11 +86,24 @@ def _everybody_if_unpriced(books: Books, key: bytes, penalty: Penalty) -> Iterat
         yield EVERYBODY
 
 
+def _security_of_consent(books: Books, key: bytes, row: PartialConsent) -> Iterator[bytes]:
+    if any(asset := key[33:49]) and key == PartialConsent.key(key[1:33], asset):
+        yield asset
+
+
+def _security_of_claim(books: Books, key: bytes, row: MarketClaim) -> Iterator[bytes]:
+    """An action does not retire before its claims."""
+    if (action := books.row(ActionRow, ActionRow.key(key[37:69]))) is not None:
+        yield action.terms.asset
+
+
 PENALTIES: Final = Index(5, Penalty, _sides_and_maker, 70)
 UNPAID_PENALTIES: Final = Index(6, Penalty, _sides_if_unpaid, 70)
 UNPRICED_PENALTIES: Final = Index(7, Penalty, _everybody_if_unpriced, 70)
 MANDATES: Final = Index(8, Mandate, lambda books, key, row: (row.account,))
 MARKET_CLAIMS: Final = Index(9, MarketClaim, lambda books, key, row: (row.debtor, row.creditor), 68)
+CLAIMS_BY_ASSET: Final = by_asset(56, MarketClaim, _security_of_claim, 68)
+CONSENTS_BY_ASSET: Final = by_asset(34, PartialConsent, _security_of_consent, 48)
 
 
 def open_instructions(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:

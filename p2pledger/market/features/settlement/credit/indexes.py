@@ -1,12 +1,14 @@
-"""The indexes of limits and committed positions by grantor. The keys of these rows begin with the other side."""
+"""The indexes of limits and committed positions by grantor and by asset. Their keys begin with the other side."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow
+from p2pledger.market.reading.asset_indexes import by_asset, without_money
 from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.market.credit import LimitKind
 
@@ -23,8 +25,16 @@ def _grantor_if_other(books: Books, key: bytes, row: LimitRow | CommitmentRow) -
     return {grantor_of(key, row)} - {key[1:33]}
 
 
+def _security(books: Books, key: bytes, row: LimitRow | CommitmentRow) -> Iterable[bytes]:
+    return without_money(books, key[33:49])
+
+
 GRANTED: Final[tuple[Index[Any], ...]] = (
     *(Index(25 + kind, LimitRow, _grantor_if_other, _WIDTH, prefix=bytes((kind,))) for kind in sorted(LimitKind)),
     Index(29, CommitmentRow, _grantor_if_other, _WIDTH),
 )
 """One index for each kind of row, in key order."""
+CREDIT_BY_ASSET: Final[tuple[Index[Any], ...]] = (
+    *(by_asset(35 + kind, LimitRow, _security, 48, prefix=bytes((kind,))) for kind in sorted(LimitKind)),
+    by_asset(39, CommitmentRow, _security, 48),
+)
