@@ -22,7 +22,7 @@ from p2pledger.primitives.schema.forms import Operation
 def present_terms(read: Reading, fields: Fields) -> PresentTerms:
     """The terms that an operation would replace."""
     books, scope, now_ms = read.books, read.scope, read.place.time_ms
-    match asked := decode_operation(fields.binary("operation", most=MAX_OPERATION_BYTES)):
+    match asked := decode_operation(fields.binary("amendment", most=MAX_OPERATION_BYTES)):
         case SetShareClass() if share_class := class_of(books, asked.asset):
             if not scope.may_read(share_class.company, asked.asset):
                 raise scope.refusal("this share class")

@@ -64,7 +64,7 @@ _ALL: Final = (
     View("settled", settled.settled, (Number("height"), Number("skip")), Tells.OWN),
     View("identifiers", identifiers.identifiers, (Text("kind", 1, 16), Text("digits", 4, 64)), Tells.OWN),
     View("contracts_named", identifiers.contracts_named, (Text("reference", 1, MAX_REFERENCE_BYTES),), Tells.OWN),
-    View("present_terms", amendments.present_terms, (Blob("operation", 1, MAX_OPERATION_BYTES),), Tells.OWN),
+    View("present_terms", amendments.present_terms, (Blob("amendment", 1, MAX_OPERATION_BYTES),), Tells.OWN),
     *(each for feature in FEATURES for each in feature.views),
 )
 
