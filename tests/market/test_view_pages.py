@@ -207,7 +207,7 @@ def market():
         "venue": SSE, "asset": BOND, "market": NET, "calendar": NET, "cycle": 1, "height": height, "all": True,
         "instruction": trades[0], "limit": 100, "reference": "", "operation": Transfer.code, "number": 1,
         "operations": (encode(Issue(BOND, BOB, 1).values()),), "kind": "repo", "digits": "abcd",
-        "action": tender.id,
+        "action": tender.id, "amendment": encode(SetShareClass(BOND, "A", "A").values()),
         "vote": vote.id,
         "ledger": unlinked("B").hash, "trade": across[0].id, "trades": (across[0].id,),
         **offerings,

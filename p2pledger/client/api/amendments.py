@@ -60,8 +60,13 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
     try:
         present = (await client.view(PresentTerms, "present_terms", encode(operation.values()))).statement
     except RequestFailed as refusal:
-        if refusal.code != "unknown_view":  # With a node of an earlier release, it works as it did in that release.
+        if refusal.code not in ("unknown_view", "not_entitled"):
             raise
+        import logging
+
+        # These may be the first terms, so it must not fail with an earlier node, or for a third party that drafts them.
+        unread = "%s: any present terms cannot be read (%s), so those that are not given take their defaults"
+        logging.getLogger("p2pledger").warning(unread, operation_name(kind), refusal.code)
         return operation
     if not present.operation:
         return operation

@@ -116,9 +116,9 @@ class Gate(Enum):
         6,
         "Assets of pools and programs pay no debt of their keeper or deployer, and a clawback frees no frozen notes.",
     )
-    LIMITS_SPAN_REGISTERS = 6, "Limits on the issue of an instrument count its units in all registers."
-    DAY_ORDERS_END_WITH_DAY = 6, "A day order ends with its trading day, also during a stop or an outage."
-    RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding that returns to a debtor pays its creditors first."
+    LIMITS_SPAN_REGISTERS = 6, "Limits on the issue of an instrument count and bind its units in all registers."
+    DAY_ORDERS_END_WITH_DAY = 6, "A book's close holds however late it runs, and any order can be cancelled in a stop."
+    RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding and other units that return to a debtor pay its creditors first."
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
     FINAL_PRICES = 6, "A program can read the last prices of a security before a merger or a spin-off."
 

@@ -15,6 +15,7 @@ from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.notation.descriptions import defaults_of
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.client.api.test_references import Node
+from tests.market.closing import close
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account, founded
 
 ALICE, BOB, BROKER = map(account, ("alice", "bob", "broker"))
@@ -52,6 +53,14 @@ def test_a_link_that_has_expired_is_agreed_anew():
     world.do(LINK, "csdc", "ccdc")
     world.wait_until(UNTIL_MS + 1)
     assert amended(world, LINK).until_ms == 0
+
+
+def test_a_third_party_of_a_closed_network_is_warned_that_it_drafts_with_defaults(caplog):
+    world, terms = founded(), replace(REPO, by=BROKER)
+    world.do(terms, "broker", "bob")
+    close(world)
+    assert amended(world, terms).threshold == 0
+    assert "not_entitled" in caplog.text
 
 
 def test_help_says_what_becomes_of_omitted_terms():

@@ -227,6 +227,13 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
                 assert "nothing was earmarked" in link("earmark", "early", "--by", "broker-1", code=2)
             link("vote", "1", *voting, known, ledgers=own)
         assert link("list").count(" live ") == 2
+        renewal = "propose", *voting, known, "--name", "a"
+        assert "exclude each other" in link(*renewal, "--cap", "CNY@ICBC=1", "--no-caps", code=2, ledgers="b")
+        for number, limits in enumerate((("--max-open", "77", "--trust-period", "9d"), ("--no-caps",)), 2):
+            link(*renewal, *limits, ledgers="b")
+            link("vote", str(number), *voting, known, ledgers="b")
+        [renewed] = json.loads(link("list", "--json", ledgers="b"))["lines"]
+        assert (renewed["max_open"], renewed["trust_period_s"]) == (77, 9 * 86_400)
 
         for wrong, words in (
             ([legs[0]], "at least two"),

@@ -6,12 +6,16 @@ from datetime import date, timedelta
 from fractions import Fraction
 from math import ceil
 
-from p2pledger.engine.ledger.tables import AssetFlag, Holding
+from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
+from p2pledger.market.conditions.instruments import instrument_of, is_mirror
+from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import Certificates, GrantSplit, decode_event
+from p2pledger.primitives.names import AssetKind
 from tests.market.market_world import DAY_MS
 
 
@@ -43,6 +47,24 @@ class _Grant:
         return min(scheduled + self.accelerated, self.left)
 
 
+def _limits(block):
+    """After an issue, the holdings and options in all registers fit the limits that are set in any of them."""
+    books, act = block.after, block.operations[-1] if block.operations else None
+    if block.rules_version < 6 or not isinstance(act, Issue) or is_mirror(books, act.asset):
+        return
+    issuer, shares, options, limits = books.asset(act.asset).issuer, 0, 0, []
+    for asset, row in books.rows(Asset, act.asset[:12]):
+        if row.kind is AssetKind.SECURITY and same_party(books, row.issuer, issuer) and not is_mirror(books, asset):
+            unit, share_class = Fraction(1, 10**row.decimals), books.row(ClassRow, ClassRow.key(asset))
+            shares += unit * sum(each.total for _, each in books.rows(Holding, asset))
+            options += unit * share_class.options if share_class else 0
+            described = instrument_of(books, asset)
+            limits.append((unit * share_class.terms.authorised if share_class else 0, True))
+            limits.append((unit * described.issue_size if described else 0, False))
+    if any(0 < limit < shares + options * counts_options for limit, counts_options in limits):
+        yield "an issue exceeds the authorised shares or the issue size of its instrument"
+
+
 class CapTables:
     def __init__(self, counts):
         self._counts, self._live, self._grants = counts, {}, {}
@@ -58,6 +80,7 @@ class CapTables:
                 self._grants.pop(event.grant, None)
         yield from self._certificates(block)
         yield from self._options(block)
+        yield from _limits(block)
 
     def _certificates(self, block):
         for _, row in block.after.rows(ClassRow):
