@@ -11,7 +11,7 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.limits import LimitRow, limit_key
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.actions import AnnounceAction, FundAction
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -20,7 +20,7 @@ from tests.market.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, r
 from tests.market.cross_ledger.test_views import ask
 from tests.market.encumbered import ASSETS, UNITS
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.market.reorganising import MANDATORY, VOLUNTARY, announce, carry_out, with_outturns
+from tests.market.reorganising import MANDATORY, NEW_SHARE, VOLUNTARY, announce, carry_out, with_outturns
 from tests.market.test_actions_by_encumbrance import ACTIONS, PAYMENTS
 
 BROKER = account("broker")
@@ -63,6 +63,21 @@ def test_cell(action):
         everything = sum(ACTIONS[action], Counter())
         assert [has(own, DAVE), has(own, BROKER)] == [everything, {}][:: 1 if settles else -1]
         assert check_invariants(own.version) == []
+
+
+def test_the_receiver_gets_the_dividend_of_an_outturn_whose_merger_ran_late():
+    a, b, terms = earmarked()
+    merger, day = start(a, "forced_conversion"), a.now_ms // DAY_MS + 1
+    dividend = AnnounceAction(account("issuer"), bytes(16), ActionKind.DIVIDEND, NEW_SHARE, 1, CASH, 1, day, day + 1)
+    a.do(dividend, "issuer", "csdc")
+    a.do(FundAction(dividend.id, CASH, 1_000_000), "issuer")
+    a.wait_until((day + 1) * DAY_MS)
+    carry_out(a, merger)
+    a.pass_days(0.1)
+    b.do(terms.earmark(b.hash), "bob")
+    relay(b, a, terms.id)
+    a.pass_days(1)
+    assert has(a, DAVE) == {NEW_SHARE: 101, CASH: 266 + 101}
 
 
 @pytest.mark.parametrize("action", ["reverse_split", "merger"])

@@ -30,6 +30,7 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.close_out import set_off, wind_up
 from p2pledger.market.features.contracts.forfeiture import close_out, default, exposure_of
+from p2pledger.market.features.contracts.income import note_late_income, with_deliveries
 from p2pledger.market.features.contracts.lateness import (
     advance_clocks,
     delay_ms,
@@ -113,7 +114,7 @@ def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow
     """For the next moment of the terms. If there is none, it has ended as agreed."""
     time_ms = next_ms(books, contract, State.decode(row.state))
     owed_at = row.owed_at if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
-    row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=owed_at)
+    row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=owed_at, deliveries=())
     if time_ms is None:
         end(books, place, identifier, row, ContractStatus.ENDED, 0)
     else:
@@ -177,6 +178,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     # A closed day or a missing price may have held up the previous payment, and this one with it.
     owed_at = max(state.time, row.owed_at, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
     row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
+    row = with_deliveries(books, place, row, amounts)
     return replace(row.owing(place, row.in_present_units(books, amounts)), owed_at=owed_at, rests=tuple(rests))
 
 
@@ -235,6 +237,7 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     ]
     short, is_forbidden = _pay(books, place, charged, secured)
     if not short and not is_forbidden:
+        note_late_income(books, place, replace(row, owed=unconverted), calendar.settlement_ms(row.owed_at // DAY))
         _wait(books, place, row.terms.id, row, contract)
         return cost
     late = set() if is_forbidden else short

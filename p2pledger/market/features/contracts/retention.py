@@ -14,7 +14,9 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.needed import Need, first_needed_day, keep_from, needed
 from p2pledger.market.conditions.published import PublishedValue, newest_value
 from p2pledger.market.conditions.retired import remember
+from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.feature import Retention
+from p2pledger.market.features.contracts.income import deliveries_of
 from p2pledger.market.features.contracts.rows import ContractOf, ContractRow
 from p2pledger.market.features.contracts.terms import needs_of_terms
 from p2pledger.market.features.obligations.rows import DebtCause, OwedBy, obligation, obligation_id
@@ -77,6 +79,9 @@ def _retire_value(books: Books, place: BlockContext, key: bytes, row: PublishedV
 def needs_of_contract(books: Books, place: BlockContext, key: bytes, row: ContractRow) -> Iterator[Need]:
     if not row.ended_ms:
         yield from needs_of_terms(books, place, row.terms, row.state, row.progress, row.rules_version, row.exercised)
+        deliveries = deliveries_of(books, place, row)
+        for owed in (*deliveries, *row.owed) if deliveries else ():
+            yield Need(owed.asset, row.owed_at // DAY - 1)  # The calendars of an action and the contract may differ.
 
 
 RETENTIONS: Final = (

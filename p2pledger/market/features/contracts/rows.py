@@ -117,6 +117,8 @@ class ContractRow(PartRow):
     """Whether a calendar change moved its latest events to a moment whose payments were made before."""
     basis_ms: Annotated[int, since(5)] = 0
     """Its terms count units as they were at this time; 0 if no asset that they name was ever reorganised."""
+    deliveries: Annotated[tuple[Owed, ...], since(6)] = ()
+    """The securities among ``owed`` as its terms count them, for market claims (``income.py``)."""
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
         """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
@@ -262,7 +264,7 @@ def end(
         unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
         books.put(MarginRow, MarginRow.key(identifier), None)
     # The contract has ended before its units are free, for an order may take them then.
-    _put(books, identifier, replace(row, status=status, next_ms=0, ended_ms=place.time_ms))
+    _put(books, identifier, replace(row, status=status, deliveries=(), next_ms=0, ended_ms=place.time_ms))
     spot = Spot(Bucket.PLEDGED, identifier)
     for account, asset, amount in list(pledges_of(books, identifier)):
         books.put(Pledged, Pledged.key(identifier, account, asset), None)

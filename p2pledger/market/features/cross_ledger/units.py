@@ -30,7 +30,7 @@ from p2pledger.market.conditions.cross_ledger import (
     usage_key,
 )
 from p2pledger.market.conditions.limits import LimitRow, limit_key
-from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.settlement.market_claims import note_held_claims
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
@@ -38,6 +38,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.move import force
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AssetCap
@@ -149,7 +150,9 @@ def _follow_trade(books: Books, place: BlockContext, change: Change, key: bytes,
     record_ms, assets = require_action(books, change.id).record_ms, (change.asset, *change.others)
 
     def changed_ms(asset: bytes) -> int:
-        """The other registers stay open, so their record dates did not wait for the outturns."""
+        """Before rules version 6, the record dates of the other assets did not wait for the outturns."""
+        if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+            return old_units_until_ms(books, asset, place.time_ms)
         return record_ms if asset == change.asset else place.time_ms
 
     replaced = [units for units in row.units if units.leg in legs and units.asset in assets]

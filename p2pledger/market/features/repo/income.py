@@ -1,8 +1,9 @@
 """Income on collateral: the issuer pays the holder of record, and the ledger passes it on as the repo requires.
 
 Under title transfer the buyer owes the seller the income, even after selling the units (*manufactured income*). Under a
-pledge the seller owes it to the buyer if so agreed. The debt is collected only after the issuer has paid. If the
-issuer paid only a part, the payer passes on its claim for the rest.
+pledge the seller owes it to the buyer if so agreed: for the agreed term, however late the ledger starts or ends it, and
+for as long as the seller then fails to repay. The debt is collected only after the issuer has paid. If the issuer paid
+only a part, the payer passes on its claim for the rest.
 
 Corporate actions are unaware of repos. A repo processes past record dates before any change to it, and once a day, so
 its units are still the ones it had on those dates.
@@ -79,6 +80,21 @@ def recorded_until_ms(books: Books, place: BlockContext, assets: Iterable[bytes]
     return min(old_units_until_ms(books, asset, place.time_ms) for asset in assets)
 
 
+def _income_ends_ms(books: Books, row: RepoRow) -> int:
+    """Return the time after which a pledge passes on no income, although it has not ended yet."""
+    if row.passes_title or row.income is not IncomeTo.BUYER or not row.end_day or row.seller in row.delay.short:
+        return U64_MAX
+    return calendar_under(books, row.agreement).settlement_ms(row.roll_to or row.end_day)
+
+
+def since_agreed_start(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
+    """Return a repo after a step. A pledge that starts at its first attempt passes on the income since that was due."""
+    if before.is_running or before.passes_title or before.delay.why or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return row
+    due_ms = max(before.noted_ms, calendar_under(books, row.agreement).settlement_ms(before.start_day))
+    return replace(row, noted_ms=min(row.noted_ms, due_ms))
+
+
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
     """Write the debts for record dates that have ended, and return the updated repos.
 
@@ -95,6 +111,7 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], conve
         row, noted_ms = before, place.time_ms
         if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
             noted_ms, converted = recorded_until_ms(books, place, row.collateral), b""
+            noted_ms = min(noted_ms, _income_ends_ms(books, row))
         payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
         is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
         for asset, action in [(each, action) for each in before.collateral for action in actions[each] if is_passed_on]:

@@ -22,7 +22,7 @@ from p2pledger.market.features.contracts.lateness import outage_ms
 from p2pledger.market.features.repo.cover import margin_of
 from p2pledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
-from p2pledger.market.features.repo.income import caught_up, is_held_back
+from p2pledger.market.features.repo.income import caught_up, is_held_back, since_agreed_start
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     Delay,
@@ -178,7 +178,7 @@ def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today:
     mark, delivery = books.mark(), Delivery()
     for row in group:
         for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
-            put_repo(books, place, after)
+            put_repo(books, place, since_agreed_start(books, place, row, after))
     for row in group:
         _hand_on_partner(books, require_repo(books, row.id))
     # Margin comes back with the last repurchase, so nobody needs that money twice.

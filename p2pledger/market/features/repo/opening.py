@@ -43,6 +43,7 @@ from p2pledger.market.features.repo.rows import (
     repos_under,
     unused_id,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
@@ -166,6 +167,7 @@ class OpenRepoRule:
                 identifier, operation.kind, seller, buyer, asset, last - first, terms.money, share, operation.rate,
                 terms.year_days, start_day, operation.end_day, operation.income,
                 owed=share, owed_day=start_day, package=operation.id, pledged_under=identifier,
+                noted_ms=place.time_ms if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else 0,
             )  # fmt: skip
             put_repo(books, place, row)
 

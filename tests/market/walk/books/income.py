@@ -14,11 +14,14 @@ from fractions import Fraction
 from math import floor
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import Holding
+from p2pledger.engine.ledger.tables import AssetFlag, Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
+from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.contracts.terms import calendar_of
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.market_claims import LateLeg
@@ -26,6 +29,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Se
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.outturns import Outturns
@@ -109,6 +113,8 @@ class Income:
     def task(self, task: Task) -> Iterator[str]:
         if task.kind is DueKind.REORGANISE:
             yield from self._reorganise(task)
+        elif task.kind is DueKind.CONTRACT and task.rules_version >= 6:
+            self._late_deliveries(task)
         if task.kind not in (DueKind.PAY_HOLDERS, DueKind.PAY_CLAIMS):
             return
         for row, change in task.debts:
@@ -126,6 +132,26 @@ class Income:
             if terms.kind is ActionKind.REDEMPTION and action.holders is not None and (errors := action.errors()):
                 del self.actions[task.reference]
                 yield _finding(terms, errors)
+
+    def _late_deliveries(self, task: Task) -> None:
+        """A contract's receiver is entitled to the income of the record dates since its securities were due."""
+        paid = [each for each in task.movements if each.purpose and isinstance(each.purpose.record, ContractRow)]
+        if not paid:
+            return
+        contract, was = paid[0].purpose.record, task.before.row(ContractRow, ContractRow.key(task.reference))
+        due_ms = calendar_of(task.before, contract.decoded_terms()).settlement_ms(contract.owed_at // DAY)
+        owed = [(x.payer, x.asset, x.total) for x in was.owed] or [(x.source, x.asset, x.amount) for x in paid]
+        for identifier, action in list(self.actions.items()):
+            terms, asset = action.row.terms, task.before.asset(action.row.terms.asset)
+            if action.holders is None or action.row.record_ms <= due_ms or terms.kind is ActionKind.REDEMPTION:
+                continue
+            if contract.basis_ms or asset.flags & AssetFlag.MATURED:  # The books do not know its earlier units.
+                del self.actions[identifier]
+            elif asset.kind is not AssetKind.MONEY:
+                claims = [(payer, contract.other(payer), units) for payer, what, units in owed if what == terms.asset]
+                self.counts["contracts: deliveries with a market claim"] += bool(claims)
+                action.claims += claims
+                action.unsettled_ms = action.unsettled_ms or task.time_ms
 
     def _reorganise(self, task: Task) -> Iterator[str]:
         """Claims on a later record date count the new units. A split changes no announced interest or principal."""

@@ -1,0 +1,58 @@
+"""Market claims on a contract's late delivery: the receiver gets the income of the record dates since it was due.
+
+As for a trade, the claims arise with the delivery, whoever or whatever has delayed it. Each counts the units that the
+payment had become by its record date.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from hashlib import sha256
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.market.conditions.reorganisations import outturn_since, timed_changes
+from p2pledger.market.features.contracts.rows import ContractRow, Owed
+from p2pledger.market.features.settlement.market_claims import note_held_claims
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.names import AssetKind
+
+
+def _is_security(books: Books, asset: bytes) -> bool:
+    return require_asset(books, asset).kind is not AssetKind.MONEY
+
+
+def with_deliveries(books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]) -> ContractRow:
+    """Return the row with the securities among a new payment, whose amounts count the units of the terms."""
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return row
+    securities = {asset: amount for asset, amount in amounts.items() if _is_security(books, asset)}
+    return replace(row, deliveries=row.owing(place, securities).owed)
+
+
+def deliveries_of(books: Books, place: BlockContext, row: ContractRow) -> list[Owed]:
+    """Return ``deliveries``. A payment of version 5 has none, and shows them unless it may have been converted."""
+    if row.deliveries or row.basis_ms or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return list(row.deliveries)
+    return [each for each in row.owed if _is_security(books, each.asset)]
+
+
+def _periods(books: Books, row: ContractRow, owed: Owed, from_ms: int) -> Iterator[tuple[bytes, int, int, int]]:
+    """Yield (asset, units, from, until): what a delivery consisted of between each two reorganisations since a time."""
+    while from_ms < U64_MAX:
+        units = outturn_since(books, owed.asset, owed.total, row.basis_ms, from_ms)
+        until_ms = min((at_ms for asset in units for at_ms, _ in timed_changes(books, asset, from_ms)), default=U64_MAX)
+        yield from ((asset, units[asset], from_ms, until_ms) for asset in units if _is_security(books, asset))
+        from_ms = until_ms
+
+
+def note_late_income(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> None:
+    """Note the market claims of the open payments, which have just been made."""
+    payment, number = sha256(row.terms.id + row.state).digest(), 0
+    for owed in deliveries_of(books, place, row):
+        for asset, units, from_ms, until_ms in _periods(books, row, owed, due_ms):
+            leg = owed.payer, row.other(owed.payer), asset, min(units, U64_MAX)
+            note_held_claims(books, place, payment, number, *leg, from_ms, until_ms)
+            number += 1
