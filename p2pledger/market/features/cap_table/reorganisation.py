@@ -113,14 +113,19 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
         if part is not None:
             require_authorised(books, place, part.asset, int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
-            is_assumed = not change.parts[1:] and part.ratio >= 1
+            # From version 6 on, ``_count_grant`` asks whether a grant is really rounded.
+            is_assumed = not change.parts[1:] and (part.ratio >= 1 or place.has(Gate.ONE_COMMIT_POINT))
     if row.options and change.endangers_options and not is_assumed:
-        notice_ms = require_action(books, change.id).record_ms - require_reorganisation(books, change.id).announced_ms
-        if notice_ms < NOTICE_DAYS * DAY_MS:
-            raise Refused(Reason.OPTIONS_VESTED, f"option holders need {NOTICE_DAYS} days' notice")
-        closure = books.row(Closure, Closure.key(change.asset))
-        if closure and not closure.grace_end_ms and is_hit(books, closure.record_ms):  # It began under version 5.
-            raise Refused(Reason.OPTIONS_VESTED, "option holders could not exercise in a market-wide stop")
+        _require_notice(books, change)
+
+
+def _require_notice(books: Books, change: Change) -> None:
+    notice_ms = require_action(books, change.id).record_ms - require_reorganisation(books, change.id).announced_ms
+    if notice_ms < NOTICE_DAYS * DAY_MS:
+        raise Refused(Reason.OPTIONS_VESTED, f"option holders need {NOTICE_DAYS} days' notice")
+    closure = books.row(Closure, Closure.key(change.asset))
+    if closure and not closure.grace_end_ms and is_hit(books, closure.record_ms):  # It began under version 5.
+        raise Refused(Reason.OPTIONS_VESTED, "option holders could not exercise in a market-wide stop")
 
 
 def _per_share(part: Term) -> Fraction:
@@ -148,6 +153,9 @@ def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
 
 def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     if not change.kept and (row := grants.grant_of(books, key[17:49])) is not None:
+        part = _assumed_in(books, change, row.company)
+        if part is not None and part.ratio < 1 and (row.outstanding * part.ratio).denominator > 1:
+            _require_notice(books, change)
         add_needs(books, change.id, payout(books, change, row))
 
 

@@ -59,6 +59,7 @@ class Event:
 
     terms: AnnounceReorganisation
     record_ms: int
+    announced_ms: int
     elections: dict[tuple[bytes, int], int] = field(default_factory=dict)
     """Units, by account and option."""
     register: Counter[Position] | None = None
@@ -190,7 +191,8 @@ class Reorganisations:
         is_huge = books.asset(terms.asset).issued + abs(new) + event.supply >= 2**63
         buys = terms.kind is Kind.TENDER and any(event.elections.values())
         may_be_barred = buys and books.asset(terms.asset).flags & AssetFlag.HOLDERS  # Holder rules bind the offeror.
-        if lapsed and not (is_void or is_short or is_huge or may_be_barred):
+        lacks_notice = "notice" in lapsed and event.record_ms - event.announced_ms < 10 * DAY_MS
+        if lapsed and not (is_void or is_short or is_huge or may_be_barred or lacks_notice):
             yield "it lapsed without a reason"
         elif is_void and not lapsed:
             yield "it must lapse, and did not"
@@ -249,7 +251,7 @@ class Reorganisations:
         for key, was, now in block.changed(Reorganisation):
             if was is None:
                 self.events[key[1:33]] = Event(
-                    now.terms, block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms
+                    now.terms, block.after.row(ActionRow, ActionRow.key(key[1:33])).record_ms, block.time_ms
                 )
             elif now and now.terms.record_day != was.terms.record_day:
                 event = self.events[key[1:33]]
