@@ -24,6 +24,7 @@ from tests.market.cap_table import company as cap_table
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, price, terms_of, with_outturns
+from tests.market.test_obligations import owed
 from tests.market.test_stop import stopped
 from tests.market.trading import TODAY, at, instruct, salt
 
@@ -104,7 +105,7 @@ def test_a_trade_in_a_merged_share_claims_the_successors_dividend(how):
 
 
 @pytest.mark.parametrize("how", DELAYS)
-@pytest.mark.parametrize("kinds", ["split", "merger and split"])
+@pytest.mark.parametrize("kinds", ["split", "merger", "merger and split"])
 def test_a_repo_passes_on_income_that_has_waited_for_reorganisations(how, kinds):
     world, asset = market(), NEW_SHARE if "merger" in kinds else SHARE
     agreement = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(SHARE, NO_RATE),), (encumbered.AUDITOR,), 30)
@@ -120,6 +121,18 @@ def test_a_repo_passes_on_income_that_has_waited_for_reorganisations(how, kinds)
     delay(world, how, at(TODAY, 20), at(TODAY + 3, 9))
     run_to(world, at(TODAY + 9))
     assert gains(world, before, "alice", "bob") == [2_000 if "split" in kinds else 1_000, 0]
+
+
+@pytest.mark.parametrize("how", DELAYS)
+def test_a_debt_in_a_merged_share_claims_the_successors_dividend(how):
+    world = market()
+    before = cash(world, "bob", "alice")
+    owed(world, (BOB, ALICE, 100), asset=SHARE)
+    announce(world, MERGER)
+    funded(world, NEW_SHARE, TODAY + 1)
+    delay(world, how, at(TODAY, 20), at(TODAY + 3, 9))
+    run_to(world, at(TODAY + 7))
+    assert gains(world, before, "bob", "alice") == [-500, 5_500]
 
 
 @pytest.mark.parametrize("how", DELAYS)

@@ -5,17 +5,23 @@ import pytest
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.markets import default_id, market_of
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
-from p2pledger.market.conditions.reorganisations import conversions, converting_assets
+from p2pledger.market.conditions.reorganisations import conversions, converting_assets, must_wait
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.features.netting.cover import cover_of
 from p2pledger.market.features.netting.defaults import require_default
 from p2pledger.market.features.settlement.rows import NEVER
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.primitives.chain.transactions import Lock, Transfer
+from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instructions import Affirm, Leg
-from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
+from p2pledger.primitives.market.trading import BookPhase, PhaseChange
+from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.authority import by_authority, release
+from tests.market.exchange import venue
 from tests.market.interplay.delays import Faults, run_to
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.netting import house
@@ -30,7 +36,7 @@ from tests.market.reorganising import (
     with_outturns,
 )
 from tests.market.test_stop import REGULATORS, stopped
-from tests.market.trading import TODAY, at, instruct, salt
+from tests.market.trading import TODAY, at, calendar, instruct, lock, salt
 
 ALICE, BOB, DAVE = map(account, ("alice", "bob", "dave"))
 BOND_SPLIT = terms_of(Kind.SPLIT, outturn(BOND, 3), asset=BOND)
@@ -40,6 +46,7 @@ STEPS = [step for step in Step if step < Step.ENDED]
 def agreed(world, *legs):
     entered = instruct("alice", legs, "bob", trade_day=TODAY, settle_day=TODAY + 2)
     world.do([entered, Affirm(entered.id, BOB, entered.digest)], "alice", "bob")
+    return entered.id
 
 
 def usable(world, asset):
@@ -68,10 +75,13 @@ def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, ve
 
 
 @pytest.mark.parametrize("step", [Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW], ids=lambda step: step.name)
-def test_two_conversions_that_share_a_trade_both_end(monkeypatch, step):
+@pytest.mark.parametrize("is_locked", [False, True])
+def test_two_conversions_that_share_a_trade_both_end(monkeypatch, step, is_locked):
     world = founded()
     faults = Faults(monkeypatch, world)
-    agreed(world, Leg(ALICE, BOB, SHARE, 10), Leg(BOB, ALICE, BOND, 7))
+    trade = agreed(world, Leg(ALICE, BOB, SHARE, 10), Leg(BOB, ALICE, BOND, 7))
+    if is_locked:
+        world.do(lock(trade, "alice"), "alice")
     faults.park(announce(world, MANDATORY["split"]), step)
     announce(world, BOND_SPLIT, days=1)
     run_to(world, at(TODAY + 3))
@@ -113,6 +123,39 @@ def test_a_members_default_waits_only_for_its_own_postponed_trades(monkeypatch, 
     faults.repair()
     assert require_default(world.books, default).closed_out == has_trade
     assert require_default(world.books, default).ended != NEVER
+
+
+def test_a_parked_security_that_is_only_eligible_holds_up_no_cover_and_no_repo(monkeypatch):
+    world = house.house(NettingMode.CASH, alice={BOND: 110, SHARE: 1}, bob={CASH: 2_000}, dave={CASH: 1_000})
+    house.join(world, "dave", cap=1_000, cover={CASH: 1_000})
+    eligible = tuple(Eligible(asset, NO_RATE) for asset in (SHARE, BOND))
+    repo = OpenRepo(ALICE, BOB, salt(), RepoKind.TITLE_TRANSFER, BOND, 100, CASH, 100, end_day=TODAY + 2)
+    house.publish(world, BOND, "0.01")
+    world.do([AgreeRepoTerms(ALICE, BOB, CASH, eligible, (account("auditor"),), 30), repo], "alice", "bob")
+    Faults(monkeypatch, world).park(announce(world, MANDATORY["split"]), Step.CONVERT_POSITIONS)
+    run_to(world, at(TODAY + 1, 9))
+    books = world.books
+    assert [each[:2] for each in cover_of(books, market_of(books, house.NET), DAVE)] == [(CASH, 1_000)]
+    assert (must_wait(books), world.free("alice", BOND)) == (False, 10)
+    run_to(world, at(TODAY + 3))
+    assert world.free("alice", BOND) == 110
+    assert not any(world.books.rows(Postponed))
+
+
+def test_no_blocks_are_made_for_the_order_book_of_a_parked_security(monkeypatch):
+    world = founded()
+    world.do(calendar(), "operator")
+    timetable = (
+        PhaseChange(555, BookPhase.CALL),
+        PhaseChange(570, BookPhase.CONTINUOUS),
+        PhaseChange(900, BookPhase.CLOSED),
+    )
+    venue.listed(world, calendar="TARGET", timetable=timetable)
+    run_to(world, at(TODAY, 10))
+    venue.enter(world, venue.ask("alice", 100, 100))
+    Faults(monkeypatch, world).park(announce(world, BOND_SPLIT), Step.WAIT)
+    run_to(world, at(TODAY + 1, 9))
+    assert len(world.pass_days(1 / 24)) < 10
 
 
 def test_a_conversion_that_has_begun_completes_in_a_stop():
@@ -173,6 +216,22 @@ def test_a_deferred_seizure_reaches_the_outturns_of_locked_units_and_takes_what_
     world.do(by_authority(account=ALICE, **seizure), *REGULATORS)
     faults.repair()
     assert (world.holding("dave", NEW_SHARE).total, world.holding("dave", CASH).total - before) == (1_000, 1_000)
+
+
+@pytest.mark.parametrize("kind", ["split", "merger"])
+@pytest.mark.parametrize("name", ["freeze", "forced transfer"])
+def test_an_order_over_all_assets_waits_only_in_the_parked_one(monkeypatch, name, kind):
+    world = with_outturns(founded())
+    faults, (terms, _, taken) = Faults(monkeypatch, world), ORDERS[name]
+    asset = SHARE if kind == "split" else NEW_SHARE
+    faults.park(announce(world, terms_of(Kind[kind.upper()], outturn(asset, 2))), Step.CONVERT_POSITIONS)
+    run_to(world, at(TODAY + 1, 0, 10))
+    world.do(by_authority(account=ALICE, **terms), *REGULATORS)
+    assert (usable(world, BOND), world.free("dave", BOND)) == (0, taken)
+    world.do(Transfer(BOB, ALICE, BOND, 7), "bob")
+    assert usable(world, BOND) == 7
+    faults.repair()
+    assert (usable(world, BOND), usable(world, asset), world.free("dave", asset)) == (7, 0, 2 * taken)
 
 
 def test_a_deferred_order_can_be_lifted(monkeypatch):

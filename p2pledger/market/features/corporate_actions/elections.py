@@ -37,8 +37,9 @@ class ElectRule:
 
     who may     the holder of the units
     signed by   by
-    needs       a reorganisation of this asset that offers the option, before the end of its record date; enough free
-                units, and free money for the subscription price; an outturn for these units, which the account may hold
+    needs       a reorganisation of this asset that offers the option, before its record date or grace period ends;
+                enough free units, and free money for the subscription price; an outturn for these units, which the
+                account may hold
                 and use. Unless the action is mandatory or the election shrinks, no regulatory order over its funding
     changes     the units and the money are set aside, in place of the account's earlier election of the option
     refuses     not_permitted, unknown_action, action_closed, bad_election (naming the reason), insufficient_free,

@@ -15,7 +15,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import (
@@ -79,6 +79,8 @@ def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int
     _note_close(book)  # The calendar may have changed, or the row may be of an earlier rules version.
     row = book.row
     if row.phase not in _TRADING_PHASES and work_of(book) is not None:
+        if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+            require_asset(books, row.security)  # A closed register postpones this task with the work.
         _wake_at(book, place.time_ms + RETRY_MS)
     elif row.phase is BookPhase.DELISTED and not row.next_day:  # Its last order has ended, perhaps after an outage.
         book.store(replace(row, next_day=(place.time_ms + DELISTED_MS) // DAY_MS))

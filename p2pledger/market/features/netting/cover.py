@@ -23,7 +23,7 @@ from p2pledger.market.conditions.omnibus import in_proportion
 from p2pledger.market.conditions.orders import OrderRow, attachments_of
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.reorganisations import changes_since, converting_among
+from p2pledger.market.conditions.reorganisations import changes_since, converting_assets, scope_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -112,8 +112,10 @@ def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
 def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
     """(asset, units, haircut) of what an account has pledged, the money first."""
     spot, haircuts = market.cover_spot, haircuts_of(books, market)
-    if converting := converting_among(books, haircuts):
-        require_asset(books, converting)  # The spot may hold none of it, and outturns that are not listed yet.
+    for asset in converting_assets(books):
+        # A conversion of rules version 5 has no scope, and holds up all members.
+        if asset in haircuts and (amount_in(books, asset, account, spot) or not scope_of(books, asset)):
+            require_asset(books, asset)
     listed = haircuts.items()
     return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]
 

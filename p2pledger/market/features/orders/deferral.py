@@ -3,44 +3,54 @@
 Balances are a mix of old and new units then, so no quantity can be counted. Meanwhile the order is an unlimited freeze
 of its scope, which follows the subject's units into their outturns (``reorganisation.py``). Afterwards the order
 applies to the asset and to each of these outturns. Its quantity counts old units, as it would have a moment earlier.
+An order over all assets is executed at once in the others, if it meets only one conversion.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, over_key
+from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, change_over, over_key
 from p2pledger.market.conditions.reorganisations import outturn_since
+from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
 
 @dataclass(frozen=True, slots=True)
 class DeferredOrder(PartRow):
-    """Under an order that waits for a conversion: the time whose units its quantity counts."""
+    """Under an order that waits for a conversion: its asset, or none for all, and the time whose units it counts."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 208
 
+    asset: bytes
     units_ms: int
 
 
-def parts_of(books: Books, identifier: bytes, order: OrderRow, units_ms: int) -> Iterator[OrderRow]:
-    """Yield a deferred order as it applies to each asset that its units have become."""
-    if not order.asset:
-        yield order
-        return
-    held = Counter[bytes]()
+def take_parts(
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
+) -> list[OrderRow]:
+    """End a deferred order's holds, and return the order as it applies to each asset that its units have become."""
+    held, skips_programs = Counter[bytes](), order.takes and not order.account
     for subject, asset in order.over:
         row = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()
-        held[asset] += row.all_hold or row.holds
-    wanted = outturn_since(books, order.asset, order.quantity, units_ms) if order.quantity else held
+        # A freeze without a quantity keeps its limited rows: they hold the right units already.
+        if order.takes or order.quantity or row.all_hold or row.holds == row.base == EVERYTHING:
+            if not (skips_programs and is_segregated(books, place, subject)):
+                held[asset] += row.all_hold or row.holds
+            change_over(books, place, identifier, subject, asset, replace(row, holds=0, base=EVERYTHING, all_hold=0))
+    if not deferred.asset:
+        return [order]
+    parts = []
+    wanted = outturn_since(books, order.asset, order.quantity, deferred.units_ms) if order.quantity else held
     for asset, amount in wanted.items():
-        catches_later = order.catches_later and (order.quantity > 0 or amount >= EVERYTHING)
+        catches_later = order.catches_later and bool(order.asset) and (order.quantity > 0 or amount >= EVERYTHING)
         if quantity := amount if catches_later else min(amount, held[asset]):
             quantity = quantity if quantity < EVERYTHING else 0
-            yield replace(order, asset=asset, quantity=quantity, catches_later=catches_later)
+            parts.append(replace(order, asset=asset, quantity=quantity, catches_later=catches_later))
+    return parts

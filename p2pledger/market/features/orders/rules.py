@@ -42,7 +42,7 @@ from p2pledger.market.conditions.reorganisations import (
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.containment import is_rule_fault
 from p2pledger.market.feature import Catalogue
-from p2pledger.market.features.orders.deferral import DeferredOrder, parts_of
+from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
@@ -130,10 +130,10 @@ class OrderRule:
             return
         _enter(books, identifier, order)
         may_wait = (order.party or order.account) and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
-        if not may_wait or not converting_assets(books):
+        if may_wait and converting_assets(books):
+            _apply_or_defer(self._catalogue, books, place, identifier, order)
+        else:
             _apply(self._catalogue, books, place, identifier, order)
-        elif not _applies_at_once(self._catalogue, books, place, identifier, order):
-            _defer(books, place, identifier, order)
         _end_if_executed(books, place, identifier)
 
 
@@ -143,15 +143,17 @@ def _enter(books: Books, identifier: bytes, order: OrderRow) -> None:
         schedule(books, min(order.expires_ms + 1, U64_MAX), DueKind.ORDER_EXPIRY, identifier)
 
 
-def _apply(catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+def _apply(
+    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b""
+) -> None:
     limits = OrderLimits(books, place)
     if order.takes:
-        effects = seize(catalogue, books, place, identifier, order, limits)
+        effects = seize(catalogue, books, place, identifier, order, limits, left_out)
         stored = _require_order(books, identifier)
         books.put(OrderRow, identifier, replace(stored, effects=(*stored.effects, *effects)))
     else:
         begin_summing(books, place)
-        _freeze(books, place, identifier, order)
+        _freeze(books, place, identifier, order, left_out)
     limits.require_room(_require_order(books, identifier))
 
 
@@ -161,31 +163,34 @@ def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> No
         end_order(books, place, identifier, order, OrderStatus.EXECUTED)
 
 
-def _applies_at_once(
+def _apply_or_defer(
     catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow
-) -> bool:
-    """Apply an order. If it has read a converting asset, undo that and return False."""
+) -> None:
+    """Apply an order as far as no conversion is in its way, and defer the rest (``deferral.py``)."""
+    visits_all = not order.asset and (order.takes or not order.catches_later)
+    left_out = converting_among(books, dict(holdings_in(books, order))) if visits_all else b""
     mark = books.mark()
     try:
-        _apply(catalogue, books, place, identifier, order)
+        _apply(catalogue, books, place, identifier, order, left_out)
     except Exception as error:
-        if not (isinstance(error, Refused) or is_rule_fault(error)) or not must_wait(books):
+        has_no_others = left_out and isinstance(error, Refused) and error.reason is Reason.ORDER_SHORT
+        if not has_no_others and not ((isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books)):
             raise
     if must_wait(books):
         books.back_to(mark)
-        return False
-    return True
+        _defer(books, place, identifier, order)
+    elif left_out:
+        _defer(books, place, identifier, replace(order, asset=left_out))
 
 
 def _defer(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
-    """Hold all of an order's scope until the conversion has ended (``deferral.py``)."""
     if not order.catches_later and not any(holdings_in(books, order)):
         raise Refused(Reason.ORDER_SHORT)
     _hold(books, place, identifier, order)
     OrderLimits(books, place).require_room(_require_order(books, identifier))
     is_converting = order.asset in converting_assets(books)
     units_ms = old_units_until_ms(books, order.asset, place.time_ms) - 1 if is_converting else place.time_ms
-    books.put(DeferredOrder, DeferredOrder.key(identifier), DeferredOrder(units_ms))
+    books.put(DeferredOrder, DeferredOrder.key(identifier), DeferredOrder(order.asset, units_ms))
     schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
 
 
@@ -195,14 +200,14 @@ def _hold(books: Books, place: BlockContext, identifier: bytes, order: OrderRow)
 
 
 def _execute_deferred(
-    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, units_ms: int
+    catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
 ) -> None:
     """It can no longer be refused. So it reaches all there is if that is less, and holds what it cannot execute."""
-    if order.asset:
-        require_asset(books, order.asset)  # This postpones the task.
-    parts = list(parts_of(books, identifier, order, units_ms))
-    end_order(books, place, identifier, order, OrderStatus.LIFTED)
-    _enter(books, identifier, replace(order, over=()))
+    if deferred.asset:
+        require_asset(books, deferred.asset)  # This postpones the task.
+    parts = take_parts(books, place, identifier, order, deferred)
+    # A seizure has ended if it has lost its last row.
+    _enter(books, identifier, replace(order, over=_require_order(books, identifier).over))
     for part in parts:
         for attempt in (part, replace(part, quantity=0)):
             mark = books.mark()
@@ -304,7 +309,7 @@ def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRo
     books.put(OrderRow, identifier, done)
 
 
-def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow) -> None:
+def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b"") -> None:
     """Write one row for the subject if later credits are caught, else one row for each existing holding."""
     quantity = order.quantity or EVERYTHING
     if order.party or order.account:
@@ -322,7 +327,7 @@ def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRo
         row = OrderOver(all_hold=quantity) if all_accounts else OrderOver(holds=quantity)
         change_over(books, place, identifier, subject, order.asset or EVERY_ASSET, row)
         return
-    holdings = dict(holdings_in(books, order))
+    holdings = dict(holdings_in(books, order, left_out))
     converting = converting_among(books, holdings)
     if converting and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         require_asset(books, converting)  # This defers the order.
@@ -344,7 +349,7 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
     if order is None or not order.stands_at(place.time_ms):
         return 1
     if deferred is not None:
-        _execute_deferred(catalogue, books, place, reference, order, deferred.units_ms)
+        _execute_deferred(catalogue, books, place, reference, order, deferred)
         return _MOST_SPREAD
     # Rules version 5 defers only a freeze of all assets.
     if converting := converting_assets(books):

@@ -78,7 +78,7 @@ def subject_of(order: OrderRow) -> tuple[bytes, bool]:
     return (order.account, False) if order.account else (order.party, True)
 
 
-def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[bytes]]]:
+def holdings_in(books: Books, order: OrderRow, left_out: bytes = b"") -> Iterator[tuple[bytes, list[bytes]]]:
     """(asset, accounts that hold something of it) in the scope of an order over a party or an account.
 
     ``order_too_wide`` where more would have to be looked at than one operation may.
@@ -89,7 +89,7 @@ def holdings_in(books: Books, order: OrderRow) -> Iterator[tuple[bytes, list[byt
     if len(accounts) * len(assets) > _MOST_LOOKS:
         raise Refused(Reason.ORDER_TOO_WIDE)
     for asset in assets:
-        if holding := [account for account in accounts if books.holding(asset, account).total]:
+        if asset != left_out and (holding := [each for each in accounts if books.holding(asset, each).total]):
             yield asset, holding
 
 
@@ -100,6 +100,7 @@ def seize(
     identifier: bytes,
     order: OrderRow,
     limits: OrderLimits | None = None,
+    left_out: bytes = b"",
 ) -> tuple[Effect, ...]:
     """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
 
@@ -112,7 +113,7 @@ def seize(
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
     named = _named_spots(books, order)
-    for asset, holders in list(holdings_in(books, order)):
+    for asset, holders in list(holdings_in(books, order, left_out)):
         require_asset(books, asset)  # It may be converting.
         accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
         for account in accounts if is_exact else ():

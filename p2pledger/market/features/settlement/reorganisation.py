@@ -22,7 +22,7 @@ from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.corporate_actions import ActionStatus, MarketClaim, require_action
 from p2pledger.market.conditions.limits import LimitRow, limit_prefix
 from p2pledger.market.conditions.markets import market_of
-from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.reorganisations import Change, converting_assets
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
@@ -148,11 +148,14 @@ def _follow_lock(
                 reserved[legs[at].giver, asset] -= covered
                 unchanged[legs[at].giver, asset] += covered
             debts.append((legs[at].giver, legs[at].taker, asset, amount - covered))
-    if any(there[side] < unchanged[side] + reserved[side] for side in sides):
+    # Another conversion that is half done makes its own reservations agree afterwards.
+    others = set(converting_assets(books)) - {change.asset}
+    checked = [side for side in sides if side[1] not in others]
+    if any(there[side] < unchanged[side] + reserved[side] for side in checked):
         problem = "an order took what was reserved"
     else:
         problem = obstacle(books, identifier, row, outturns, is_firm=True)
-    for side in sides:
+    for side in sides if problem else checked:
         _release(books, place, *side, spot, there[side] - (0 if problem else unchanged[side]))
     if not problem:
         for debt in debts:
