@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from itertools import takewhile
 from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
@@ -142,9 +142,16 @@ def progress_key(gate: Gate) -> bytes:
     return IndexProgress.key(b"" if gate is Gate.VIEW_INDEXES else bytes((gate.since,)))
 
 
+@lru_cache(maxsize=4)
+def _decoded_progress(stored: bytes) -> IndexProgress:
+    """Every block reads these rows, which rarely change."""
+    return decoded_row(IndexProgress, stored)
+
+
 def progress_of(books: Books, gate: Gate = Gate.VIEW_INDEXES) -> IndexProgress | None:
     """Return None before the first block that has the gate's indexes and a row for them."""
-    return books.row(IndexProgress, progress_key(gate))
+    stored = books.read(IndexProgress.table, progress_key(gate))
+    return None if stored is None else _decoded_progress(stored)
 
 
 def is_complete(books: Books, gate: Gate) -> bool:

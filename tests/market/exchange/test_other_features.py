@@ -105,7 +105,7 @@ def test_positions_sum_the_trading_orders_beyond_a_limit(monkeypatch, scope):
 def test_matches_under_a_regulatory_order_cost_more_of_a_block_and_of_a_view(monkeypatch):
     """Each check reads up to 256 encumbrances, so 2,048 such matches would take seconds."""
     monkeypatch.setattr(
-        transition, "BlockContext", lambda *given, gas: BlockContext(*given, gas=gas, matches=MatchBudget(20))
+        transition, "BlockContext", lambda *given, **named: BlockContext(*given, **named, matches=MatchBudget(20))
     )
     monkeypatch.setattr(views, "MAX_SCREENED_ROWS", 1_000)
     world = listed()

@@ -125,7 +125,8 @@ def _changes(
     is_complete = len(cursors) == len(GATES) and all(each == COMPLETE for each in cursors.values())
     for table in tables:
         for key, old, new in _changed_rows(sources, parent, version, table):
-            indexes = _indexes_of(sources, table, key)
+            if not (indexes := _indexes_of(sources, table, key)):
+                continue
             if not is_complete:
                 indexes = tuple(each for each in indexes if _position(table, key) <= cursors.get(each.gate, b""))
             _note(indexes, changes, before, key, old, -1)
