@@ -109,7 +109,7 @@ class Gate(Enum):
     POOLS_HAVE_NO_LEGS = 6, "An instruction with a leg of a pool's account is always refused; the core accepted it."
     EVENTS_IN_DATE_ORDER = 6, "A stop or outage no longer reorders splits, dividends, votes and redemptions."
     WAITING_ACTIONS_STAY_LOCAL = 6, "A stuck reorganisation no longer blocks other securities or regulatory orders."
-    OPEN_BUSINESS_FOLLOWS = 6, "The cost of a reorganisation depends on the open business in its security."
+    OPEN_BUSINESS_FOLLOWS = 6, "Settled trades and business in other securities no longer prolong a reorganisation."
     ONE_COMMIT_POINT = 6, "A reorganisation cancels and takes nothing until it is sure to complete in usable assets."
     CLAIMS_FOLLOW_OUTTURNS = 6, "Every claim on reorganised units follows into the outturns that were received."
     SEGREGATED_ASSETS = (
