@@ -175,11 +175,11 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         if amount < 0:
             owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
-            debt = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
-            owe(books, place, *debt, is_outturn=row.is_outturn(asset))
+            claim = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
+            owe(books, place, *claim, is_outturn=row.is_outturn(asset))
     for asset, amount in left.items() if unpaid and not is_forfeit else ():
-        debt = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
-        owe(books, place, *debt, secures=unpaid, is_outturn=asset in outturns)
+        claim = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
+        owe(books, place, *claim, secures=unpaid, is_outturn=asset in outturns)
     return ""
 
 
