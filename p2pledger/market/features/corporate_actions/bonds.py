@@ -197,7 +197,7 @@ def _wake(books: Books, place: BlockContext, row: BondRow, time_ms: int) -> None
         books.put(RecordDay, timer_key(row.timer_ms, reference), None)
     timer_ms = 0
     if time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
-        calendar = calendar_of(books, Terms.decode(row.terms.terms, row.rules_version))
+        calendar = calendar_of(books, Terms.decode(row.terms.terms, row.rules_version or row.terms.rules_version))
         timer_ms = calendar.time_ms(calendar.day_of(time_ms) + 1, 0)
     books.put(BondRow, BondRow.key(row.terms.asset), replace(row, next_ms=time_ms, timer_ms=timer_ms))
     set_timer(books, row.terms.asset)
