@@ -151,7 +151,7 @@ def loan(episode: Episode) -> None:
 
 
 def forward(episode: Episode) -> None:
-    """A forward whose seller has exactly the units, and whose issuer may call the bond before delivery."""
+    """A forward whose seller has exactly the units. The issuer calls the bond before delivery, or pays a coupon."""
     room, day = episode.room, episode.day
     episode.send(0, Issue(episode.asset, episode.parties[1], room.pick((500, 500, 500, 499, 600))))
     episode.agree(contract_terms.forward(room, day, day, MARKET, episode.asset))
@@ -160,6 +160,10 @@ def forward(episode: Episode) -> None:
         call = AnnounceAction(ISSUER, room.salt(), kind, episode.asset, 1, CASH, 9, day - 1, day, "", Rounding.DOWN)
         episode.send(0, call)
         episode.send(0, FundAction(call.id, CASH, room.pick((6_000, 6_000, 1_000))))
+    else:
+        coupon = AnnounceAction(ISSUER, room.salt(), ActionKind.INTEREST, episode.asset, 10, CASH, 1, day, day + 1)
+        episode.send(0, coupon)
+        episode.send(0, FundAction(coupon.id, CASH, 100))
     episode.critical_ms.append(episode.at(0, 14))
     episode.send(episode.at(2, 17))
 

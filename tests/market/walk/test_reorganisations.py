@@ -9,7 +9,7 @@ from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.feature import Follower
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.market.walk import stage
-from tests.market.walk.episodes import custody, draw_episode, reorganisation, repo
+from tests.market.walk.episodes import custody, draw_episode, forward, reorganisation, repo
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows
@@ -110,6 +110,7 @@ def test_a_planted_fault_is_found(monkeypatch, name, fault, business, kind, find
         ("LegRow", custody, "a trade of .* stays in old units"),
         ("EscrowRow", custody, "escrow of .* stays in old units"),
         ("RepoRow", repo, "a repo of .* stays in old units"),
+        ("OpenAction", forward, "changed what an announced interest pays"),
         ("OrderOver", custody, "orders? holds? "),
     ],
 )
