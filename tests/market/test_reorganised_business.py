@@ -1,5 +1,6 @@
 """Prices, margin, contracts, orders and debts across a reorganisation: the cases beside the table of encumbrances."""
 
+from copy import copy
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -498,7 +499,9 @@ def test_issue_size_and_holder_counts_follow(world):
 
 
 @pytest.mark.parametrize(("new", "old", "lapses"), [(5, 2, False), (1, 4, False), (1, 3, True)])
-def test_a_split_does_not_change_what_a_serviced_bond_pays(world, new, old, lapses):
+def test_a_split_does_not_change_what_a_serviced_bond_pays(new, old, lapses):
+    """An uneven one lapses under rules version 5."""
+    world = with_outturns(founded(rules_version=5 if lapses else 6))
     terms = Terms.read(test_contracts.loan(maturityDate="2027-03-03"))
     world.do(ServiceBond(ISSUER, BOND, 1_000, terms.encode()), "issuer", "csdc")
     world.pass_days(2)
@@ -506,6 +509,19 @@ def test_a_split_does_not_change_what_a_serviced_bond_pays(world, new, old, laps
     assert lapsed == lapses * "the bond's terms are for 1000 units, which do not split evenly"
     world.pass_days(400)
     assert (world.free("bob", BOND), world.free("bob", CASH)) == (0, 50_000 + 2 * 150 + 10_000)
+
+
+def test_a_serviced_bond_follows_uneven_splits_until_it_gets_new_terms(world):
+    terms = Terms.read(test_contracts.loan(maturityDate="2027-03-03")).encode()
+    world.do([Issue(BOND, BOB, 800), ServiceBond(ISSUER, BOND, 1_000, terms)], "issuer", "csdc")
+    world.pass_days(2)
+    for _ in range(2):
+        reorganise(world, terms_of(Kind.SPLIT, outturn(BOND, 2, 3), asset=BOND))
+    renewed = copy(world)
+    renewed.do(ServiceBond(ISSUER, BOND, 800, terms), "issuer", "csdc")
+    for each, income in ((world, 18_540), (renewed, 10_300)):  # Bob's 1,800 units have become 800.
+        each.pass_days(400)
+        assert each.free("bob", CASH) - 50_000 == income
 
 
 def test_a_permission_is_enacted_while_an_asset_in_its_scope_converts():

@@ -102,6 +102,8 @@ class BondRow(PartRow):
     """Says with ``state`` which events have happened (``contracts/progress.py``)."""
     timer_ms: Annotated[int, since(6)] = 0
     """The end of the day of ``next_ms``."""
+    divisor: Annotated[int, since(6)] = 0
+    """If it is not 0, uneven splits have made the terms apply to ``per / divisor`` units."""
 
 
 class ServiceBondRule:
@@ -135,6 +137,7 @@ class ServiceBondRule:
             progress = recorded_progress(resumed(books, place, operation, first, b"", place.rules_version), first)
         servicing.withdraw_drawn(books, place, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
+        before = replace(before, divisor=0)
         _wake(
             books,
             place,
@@ -292,7 +295,7 @@ def action_for(books: Books, place: BlockContext, row: BondRow, calendar: Calend
     """Return the corporate action that pays an event."""
     terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
     # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
-    exact = Fraction(event.payoff, unit_of(books, money))
+    exact = Fraction(event.payoff * (row.divisor or 1), unit_of(books, money))
     if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
         raise OverflowError(STALLED)
     amount = exact.limit_denominator(max(1, min(_FINEST, U64_MAX // max(terms.per, int(exact) + 1))))

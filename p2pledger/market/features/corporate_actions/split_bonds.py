@@ -6,6 +6,7 @@ A dividend or a distribution of rights is no debt. It is declared for each unit 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from fractions import Fraction
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -33,38 +34,57 @@ def _announced(books: Books, asset: bytes) -> Iterator[ActionRow]:
     return (each for each in actions if each.is_drawn and each.status is ActionStatus.ANNOUNCED)
 
 
+def _in_new_units(change: Change, action: ActionRow) -> ActionRow:
+    terms, per = action.terms, action.terms.per * change.kept
+    return replace(action, terms=replace(terms, per=per.numerator, amount=terms.amount * per.denominator))
+
+
+def _fits(action: ActionRow) -> bool:
+    return max(action.terms.per, action.terms.amount) <= U64_MAX
+
+
+def _new_per(change: Change, row: BondRow) -> Fraction:
+    return Fraction(row.terms.per, row.divisor or 1) * change.kept
+
+
 def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
-    for per in (row.terms.per, *(each.terms.per for each in _announced(books, change.asset))):
-        if change.is_rescaling and ((per * change.kept).denominator > 1 or per * change.kept > U64_MAX):
+    if not change.is_rescaling:
+        return
+    actions = list(_announced(books, change.asset))
+    if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        restated = (_in_new_units(change, each) for each in actions)
+        if max(_new_per(change, row).as_integer_ratio()) > U64_MAX or not all(map(_fits, restated)):
+            raise Refused(Reason.OVERFLOW, "the bond's terms would exceed 64 bits")
+        return
+    for per in (row.terms.per, *(each.terms.per for each in actions)):
+        if (per * change.kept).denominator > 1 or per * change.kept > U64_MAX:
             raise Refused(Reason.BAD_ACTION, f"the bond's terms are for {per} units, which do not split evenly")
 
 
 def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: BondRow) -> None:
     if change.is_rescaling:
-        books.put(BondRow, key, replace(row, terms=replace(row.terms, per=change.units(row.terms.per))))
+        per, divisor = _new_per(change, row).as_integer_ratio()
+        books.put(BondRow, key, replace(row, terms=replace(row.terms, per=per), divisor=divisor if divisor > 1 else 0))
         for action in list(_announced(books, change.asset)):
-            terms = replace(action.terms, per=change.units(action.terms.per))
-            put_action(books, terms.id, replace(action, terms=terms))
+            put_action(books, action.terms.id, _in_new_units(change, action))
 
 
 def _restated(books: Books, change: Change, key: bytes) -> ActionRow | None:
     """Return an issuer's own announcement of interest or principal in new units; None if the action does not change."""
     action = require_action(books, key[17:49])
-    terms, is_pending = action.terms, action.status is ActionStatus.ANNOUNCED
-    if not change.is_rescaling or not is_pending or action.is_drawn or terms.kind.has_ex_date:
-        return None
-    per = terms.per * change.kept
-    return replace(action, terms=replace(terms, per=per.numerator, amount=terms.amount * per.denominator))
+    is_pending = action.status is ActionStatus.ANNOUNCED and not action.is_drawn
+    is_debt = not action.terms.kind.has_ex_date
+    return _in_new_units(change, action) if change.is_rescaling and is_pending and is_debt else None
 
 
 def _check_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
-    if (action := _restated(books, change, key)) and max(action.terms.per, action.terms.amount) > U64_MAX:
+    if (action := _restated(books, change, key)) and not _fits(action):
         raise Refused(Reason.OVERFLOW, f"the terms of action {key[17:21].hex()} would exceed 64 bits")
 
 
 def _follow_payment(books: Books, place: BlockContext, change: Change, key: bytes, row: OpenAction) -> None:
     # A split that began under rules version 5 has passed no check.
-    if (action := _restated(books, change, key)) and max(action.terms.per, action.terms.amount) <= U64_MAX:
+    if (action := _restated(books, change, key)) and _fits(action):
         put_action(books, key[17:49], action)
 
 
