@@ -67,12 +67,13 @@ def test_assumed_options_get_the_cash_beyond_their_price():
     assert grant.options == "200"
 
 
-@pytest.mark.parametrize(("old", "lapsed"), [(10, ""), (7, "option holders need 10 days' notice")])
-def test_a_merger_into_fewer_shares_needs_notice_only_if_it_rounds_a_grant(old, lapsed):
+@pytest.mark.parametrize(("old", "lapsed"), [(9, ""), (7, "option holders need 10 days' notice")])
+def test_a_merger_into_fewer_shares_needs_notice_only_if_it_rounds_much_away(old, lapsed):
+    """Of 11.11 new options he loses 1 %, and of 14.29 he would lose 2 %."""
     world = with_vested()
     world.do(SetShareClass(NEW_SHARE, "New", "NS"), "issuer")
     assert carry_out(world, announce(world, terms_of(Kind.MERGER, outturn(NEW_SHARE, 1, old)))).lapsed == lapsed
-    assert {each.asset: each.options for each in table(world).classes}[NEW_SHARE] == ("0" if lapsed else "10")
+    assert {each.asset: each.options for each in table(world).classes}[NEW_SHARE] == ("0" if lapsed else "11")
 
 
 def test_a_merger_that_cannot_pay_the_options_warns_its_announcer_and_lapses():

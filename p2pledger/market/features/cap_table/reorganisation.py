@@ -61,6 +61,8 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 NOTICE_DAYS: Final = 10
+_MAX_ROUNDING: Final = Fraction(1, 100)
+"""The part of a grant that a merger into fewer shares may round away without notice."""
 
 
 def _record(journal: Journal, event: Event) -> None:
@@ -113,7 +115,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
         if part is not None:
             require_authorised(books, place, part.asset, int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
-            # From version 6 on, ``_count_grant`` asks whether a grant is really rounded.
+            # From version 6 on, ``_count_grant`` asks how much of each grant is rounded away.
             is_assumed = not change.parts[1:] and (part.ratio >= 1 or place.has(Gate.ONE_COMMIT_POINT))
     if row.options and change.endangers_options and not is_assumed:
         _require_notice(books, change)
@@ -154,7 +156,8 @@ def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
 def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     if not change.kept and (row := grants.grant_of(books, key[17:49])) is not None:
         part = _assumed_in(books, change, row.company)
-        if part is not None and part.ratio < 1 and (row.outstanding * part.ratio).denominator > 1:
+        assumed = row.outstanding * part.ratio if part is not None and part.ratio < 1 else 0
+        if assumed % 1 > assumed * _MAX_ROUNDING:
             _require_notice(books, change)
         add_needs(books, change.id, payout(books, change, row))
 
