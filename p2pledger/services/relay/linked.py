@@ -125,7 +125,8 @@ class LinkedLedgers:
             if present.ledger == facts["ledger"]:
                 facts |= {each: getattr(present, each) for each in _LINK_LIMITS}
                 capped = [(each.asset, each.cap) for each in present.assets] if caps is None else capped
-        change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts | limits)
+        facts |= limits
+        change = LinkLedger(name=name, caps=tuple(AssetCap(*cap) for cap in capped), **facts)
         try:
             options = (Option("yes", (decode_change(change.encode()).encode(),)),)
         except PeerFault as fault:
