@@ -42,8 +42,10 @@ class Legitimate(Enum):
     ROUNDING = "Each position is rounded on its own, so fractions depend on where the units are on the record date."
     UNCONCLUDED = (
         "An order or a subscription binds nobody until it is executed. A split cancels it, and a delayed auction or "
-        "allotment may come after its expiry or after a record date."
+        "allotment may come after its expiry or after a record date. A repo whose whole term a delay has taken never "
+        "starts, so its buyer lends nothing and earns no income."
     )
+    FROZEN_ELECTION = "A regulator never waits. An election is void if a freeze holds it when the action runs."
     TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
 
 
@@ -112,12 +114,28 @@ def _interest(deals, party):
 
 def unconcluded(disturbance, deals, late):
     """Return the deals that the disturbance has legitimately kept from being concluded as in the calm twin."""
+    met = [deal for deal in deals if any(deal in each for each in late.values())]
     if isinstance(disturbance, Split):
-        kinds = RestingOrder, Offering
-        deals = [deal for deal in deals if deal.asset == disturbance.asset]
-    else:
-        kinds = (Auction, Offering) if disturbance.is_delay else ()
-    return [deal for deal in deals if isinstance(deal, kinds) and any(deal in each for each in late.values())]
+        return [deal for deal in met if isinstance(deal, RestingOrder | Offering) and deal.asset == disturbance.asset]
+    if not disturbance.is_delay:
+        return []
+
+    def never_started(deal):
+        is_covered = isinstance(deal, Repo) and day_of(disturbance.ends_at) >= day_of(deal.at) + deal.lag + deal.days
+        return is_covered and deal.income_to == "buyer" and deal in late.get(LAST_DAY, ())
+
+    return [deal for deal in met if isinstance(deal, Auction | Offering) or never_started(deal)]
+
+
+def overtakes_election(freeze, calm, disturbed):
+    """Return whether a freeze that begins or ends now meets an election that only the calm twin has executed."""
+    return any(
+        (freeze.of_all_assets or freeze.asset == deal.asset)
+        and any(each.holder == freeze.holder for each in deal.elections)
+        and deal.stage(calm, calm.sent[deal]) != deal.stage(disturbed, disturbed.sent[deal])
+        for deal in calm.sent
+        if isinstance(deal, Reorganisation) and disturbed.disturbance.is_delay
+    )
 
 
 def _pooled(found, deliveries):

@@ -118,8 +118,8 @@ class _Draw(Random):
 
     # Other business
 
-    def deals(self, asset):
-        at, (seller, buyer), lots = self.time(0, 4), self.sample(INVESTORS, 2), self.randint(1, 5)
+    def deals(self, asset, first_day=0, last_day=4):
+        at, (seller, buyer), lots = self.time(first_day, last_day), self.sample(INVESTORS, 2), self.randint(1, 5)
         early = self.time(-9, -1)
         head, later = (at, asset, seller, buyer, lots), self.after(at)
         share = self.choice(_SHARES) if asset == "bond" else asset
@@ -223,6 +223,17 @@ class _Draw(Random):
         )
         return self.weighted(choices)
 
+    def exposed(self, disturbance, drawn):
+        """Return deals that begin just before the disturbance, in a security that it touches."""
+        if isinstance(disturbance, disturbances.Delay):
+            day, last_day = day_of(disturbance.begins_at), day_of(disturbance.ends_at)
+            assets = [each.asset for each in drawn if day <= getattr(each, "record_day", -1) <= last_day]
+        else:
+            action = getattr(disturbance, "action", disturbance)
+            day, assets = action.record_day, [action.asset] * (action.asset in SECURITIES)
+        days = max(day - 1, 0), max(day, 0)
+        return [deal for _ in range(3) if assets for deal in self.deals(self.choice(assets), *days)]
+
     def upgrade(self, disturbance, days):
         """Return a moment before version 5 can have done harm: at most the first record date has ended under it."""
         first_ms = when(min(*days, *(getattr(each, "record_day", 99) for each in disturbance.own_deals()), 99) + 1)
@@ -244,4 +255,5 @@ def draw(seed, upgrades=False):
         deals += generator.deals(generator.choice(assets))
     deals += [generator.ex_dividend(*each) for each in ex_days if generator.random() < 0.5]
     disturbance = generator.disturbance(assets, days, deals)
+    deals += generator.exposed(disturbance, deals)
     return Scenario(disturbance, tuple(deals), generator.upgrade(disturbance, days) if upgrades else None)

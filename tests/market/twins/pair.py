@@ -21,7 +21,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.market_world import HOUR_MS
 from tests.market.twins.business import Crossing, Freeze, Supply, Trade
 from tests.market.twins.deal import WIND_DOWN, Deal
-from tests.market.twins.differences import Legitimate, compare, unconcluded
+from tests.market.twins.differences import Legitimate, compare, overtakes_election, unconcluded
 from tests.market.twins.disturbances import Disturbance, Split, Stop
 from tests.market.twins.events import DragAlong, Event, Options
 from tests.market.twins.market import LAST_DAY, SECURITIES, SHORT, WIND_DOWN_DAY, date, day_of, time_text, when
@@ -63,7 +63,7 @@ class _Pair:
         crossed = {deal.asset for deal in self.deals if isinstance(deal, Crossing)}
         self.calm = Twin(Disturbance(), rules_version, crossed)
         self.disturbed = Twin(disturbance, rules_version, crossed, scenario.upgrade_at)
-        self.result, self.late, self.stages = Result(), {}, {}
+        self.result, self.late, self.stages, self.overtaking = Result(), {}, {}, []
         self._queue, self._numbers = [], count()
 
     def play(self):
@@ -129,6 +129,8 @@ class _Pair:
             ] += 1
             for twin, each in zip(twins, operations, strict=True):
                 twin.sent.setdefault(deal, each)
+            if isinstance(deal, Freeze) and overtakes_election(deal, *twins):
+                self.overtaking.append(deal)
         if deal in self.calm.sent:
             self._next(self._offer, deal, inputs[1:], time_ms)
 
@@ -182,13 +184,16 @@ def play(scenario, rules_version):
     if not scenario.disturbance.has_acted(pair.disturbed):
         return Result(is_compared=False)
     result.findings += compare(pair.calm, pair.disturbed, pair.late, used)
-    if result.findings and (excused := unconcluded(scenario.disturbance, scenario.deals, pair.late)):
-        # Their units would blur everything that follows, so the rest is compared again without them.
-        result = play(
-            replace(scenario, deals=tuple(each for each in scenario.deals if each not in excused)), rules_version
-        )
-        result.counts["legitimate", Legitimate.UNCONCLUDED.name] = 1
-        return result
+    touched = {
+        Legitimate.UNCONCLUDED: unconcluded(scenario.disturbance, scenario.deals, pair.late),
+        Legitimate.FROZEN_ELECTION: pair.overtaking,
+    }
+    for difference, excused in touched.items():
+        if result.findings and excused:  # Their units blur all that follows, so the rest is compared without them.
+            rest = tuple(each for each in scenario.deals if each not in excused)
+            result = play(replace(scenario, deals=rest), rules_version)
+            result.counts["legitimate", difference.name] = 1
+            return result
     version = pair.disturbed.world.version
     result.findings += [f"invariant: {each}" for each in (*check_conservation(version), *check_invariants(version))]
     result.counts.update(("legitimate", each.name) for each in used)

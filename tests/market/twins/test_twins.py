@@ -6,11 +6,11 @@ from p2pledger.market import agenda
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.twins import business, disturbances, events, pair
-from tests.market.twins.business import Auction, Repo, Trade
+from tests.market.twins.business import Auction, Freeze, Repo, Trade
 from tests.market.twins.differences import Legitimate
 from tests.market.twins.disturbances import Outage
 from tests.market.twins.draw import draw
-from tests.market.twins.events import Ballot, Dividend, Reorganisation
+from tests.market.twins.events import Ballot, Dividend, Election, Reorganisation
 from tests.market.twins.market import when
 from tests.market.twins.pair import Scenario, play
 from tests.market.twins.shrink import shrink
@@ -51,6 +51,10 @@ NEEDS = {
     Legitimate.INTEREST: (Trade(when(0, 9), "share", "dave", "bob", 1, market="GROSS"),),
     Legitimate.ROUNDING: (SALE, Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),))),
     Legitimate.UNCONCLUDED: (Auction(when(1, 9), "share", "alice", "bob", 1), DIVIDEND),
+    Legitimate.FROZEN_ELECTION: (
+        Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), (Election(when(0, 9), "bob", 1),)),
+        Freeze(when(3, 9), "bond", "bob"),
+    ),
     Legitimate.TITLE_VOTES: (SALE, BALLOT),
 }
 
