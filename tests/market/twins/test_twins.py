@@ -1,5 +1,7 @@
 """The twin runs find the known faults of rules version 5, and their list of legitimate differences hides none."""
 
+from collections import Counter
+
 import pytest
 
 from p2pledger.market import agenda
@@ -14,6 +16,7 @@ from tests.market.twins.events import Ballot, Dividend, Election, Reorganisation
 from tests.market.twins.market import when
 from tests.market.twins.pair import Scenario, play
 from tests.market.twins.shrink import shrink
+from tests.sizes import sized
 
 KNOWN_FAULTS = {
     # The seed, and the disturbance and deals to which it shrinks. Search for new seeds if you change ``draw.py``.
@@ -33,6 +36,43 @@ def test_a_random_seed_finds_a_known_fault_of_version_5(fault):
     assert findings
     assert type(scenario.disturbance).__name__ == disturbance
     assert sorted(deal.feature for deal in scenario.deals) == features
+
+
+@pytest.mark.parametrize("fault", KNOWN_FAULTS)
+def test_the_newest_rules_pass_the_same_seed(fault):
+    result = play(draw(KNOWN_FAULTS[fault][0]), NEWEST_RULES)
+    assert (result.is_compared, result.findings) == (True, [])
+
+
+EFFECTS = {
+    "paid": ("Dividend", "RightsIssue", "Coupon", "Call", "DragAlong"),
+    "done": ("Split", "StockDividend", "SpinOff", "Merger", "PartialCall", "Options", "Program", "Crossing", "Freeze"),
+    "done with elections": ("Merger", "Conversion", "Tender", "Exercise"),
+    "settled": ("Trade", "FailingTrade", "NettedTrade"),
+    "ended": ("Repo", "Forward", "SecuredLoan"),
+    "filled": ("RestingOrder", "Auction"),
+    "open": ("Ballot",),
+    "fulfilled": ("Escrow",),
+    "reallocated": ("Omnibus",),
+    "allotted": ("Offering",),
+    "stopped": ("Campaign",),
+}
+
+
+@pytest.mark.slow
+def test_seeded_pairs_find_nothing_and_every_feature_takes_effect():
+    """Every fourth disturbed twin starts under version 5."""
+    seeds, counts, compared = range(1, sized(100, full=1_000) + 1), Counter(), Counter()
+    for seed in seeds:
+        scenario = draw(seed, upgrades=not seed % 4)
+        result = play(scenario, NEWEST_RULES)
+        assert not result.findings, f"python -m tests.market.twins --seeds {seed}{' --upgrade' * (not seed % 4)}"
+        counts += result.counts
+        compared[type(scenario.disturbance).__name__] += result.is_compared
+    assert {*+compared} == {"Stop", "Outage", "Backlog", "Split", "Lapse", "Parked"}
+    assert compared.total() > 0.85 * len(seeds)
+    assert counts["pairs", "in which a deal ran late"] > 0.2 * len(seeds)
+    assert [(each, stage) for stage, features in EFFECTS.items() for each in features if not counts[each, stage]] == []
 
 
 def test_a_printed_scenario_is_python():
