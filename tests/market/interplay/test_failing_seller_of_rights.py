@@ -15,12 +15,13 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import asset_text
 from tests.market.encumbered import price
+from tests.market.interplay.delays import DELAYS, delay
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.netting import house
 from tests.market.reorganising import MANDATORY, NEW_SHARE, announce, outturn, reorganise, with_outturns
 from tests.market.test_obligations import owed
 from tests.market.test_reorganised_business import forward, payment, repo
-from tests.market.trading import TODAY, leg, matched
+from tests.market.trading import TODAY, at, leg, matched
 
 RIGHTS = SHARE
 ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
@@ -178,3 +179,18 @@ def test_rights_that_are_not_passed_on_in_time_are_paid_for(claim) -> None:
     reorganise(world, replace(LAPSE, asset=NEW_SHARE, outturns=(outturn(BOND, 1),)))
     world.pass_days(3)
     assert gains(world, before) == {debtor: -600 * 25, creditor: 600 * 25}
+
+
+@pytest.mark.parametrize("how", DELAYS)
+@pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
+def test_a_trade_that_was_due_before_the_deadline_settles_in_time_for_an_election(mode, how) -> None:
+    """The delay covers the day of both, and ends before the market opens."""
+    world = with_outturns(house.house(mode, alice={RIGHTS: 290}, bob={CASH: 20_000}))
+    house.join(world, "alice", "bob")
+    terms = announce(world, LAPSE, days=1)
+    legs = [leg("alice", "bob", RIGHTS, 290), leg("bob", "alice", CASH, 2_900)]
+    world.do(house.traded(legs, settle_day=TODAY + 1), "sse")
+    delay(world, how, at(TODAY, 23), at(TODAY + 1, 20) if how == "none" else at(TODAY + 2, 5))
+    world.do(Elect(BOB, terms.id, RIGHTS, 290), "bob")
+    world.pass_days(2)
+    assert (world.free("alice", CASH), world.free("bob", NEW_SHARE)) == (2_900, 250)

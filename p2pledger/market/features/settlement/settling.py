@@ -24,7 +24,7 @@ both in sync.
 
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
 version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
-(``BlockContext.as_of_ms``).
+(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay has carried past a waiting reorganisation.
 """
 
 from __future__ import annotations
@@ -42,6 +42,7 @@ from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.agreement import close
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
@@ -421,9 +422,22 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
             later = with_another_day(require_calendar(books, row.calendar), place, later)  # It had no chance.
         if place.cut_off_ms or row.expires_ms < place.time_ms <= later.expires_ms:
             row, refusal = later, _attempt(books, place, reference, later)
-    if refusal is None:
+    if refusal is None or _settles_before_closure(books, place, reference, row):
         return row.leg_count
     return row.leg_count + fail_after_part(books, place, reference, replace(row, due_kind=0, due_ms=0), refusal)
+
+
+def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
+    """Settle as of its own day a trade that a delay has carried past a record date which still waits, if that succeeds.
+
+    On the next business day its rights would have lapsed, and its buyer could no longer elect.
+    """
+    cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < place.as_of_ms:
+        return False
+    closures = (books.row(Closure, Closure.key(leg.asset)) for leg in legs_of(books, identifier))
+    is_waiting = any(each is not None and row.due_ms <= each.record_ms for each in closures)
+    return is_waiting and _attempt(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
 
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
