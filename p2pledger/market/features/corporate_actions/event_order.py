@@ -133,6 +133,11 @@ def is_held(books: Books, identifier: bytes, row: ActionRow) -> bool:
     if closure is not None and not closure.is_held:
         if row.terms.kind is ActionKind.REORGANISATION or row.terms.asset in converting_assets(books):
             return True
+    if row.terms.kind is ActionKind.RIGHTS:  # A drag-along of the rights may yet withdraw their distribution.
+        closure = books.row(Closure, Closure.key(row.terms.money))
+        if closure is not None and not closure.is_held and closure.record_ms < row.record_ms:
+            if require_reorganisation(books, closure.action).terms.is_mandatory:
+                return True
     return any(earlier_events(books, identifier, row))
 
 

@@ -42,7 +42,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     paid_assets,
     put_reorganisation,
 )
-from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
+from p2pledger.market.features.corporate_actions.reorganisation_rules import (
+    involved_in,
+    not_announced_for_later,
+    securities_of,
+)
 from p2pledger.market.features.corporate_actions.reorganisation_steps import (
     Progress,
     funding_in,
@@ -92,7 +96,7 @@ def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, ro
         row = lapse(row, "earlier work on the asset did not end")
     elif require_asset(books, asset).flags & AssetFlag.MATURED:
         row = lapse(row, "the asset has matured")
-    elif row.terms.is_mandatory and len(involved_in(books, asset)) > 1:
+    elif row.terms.is_mandatory and not_announced_for_later(books, asset, identifier, action.record_ms):
         row = lapse(row, "a distribution of the asset as rights has not been paid")
     elif row.terms.price and row.terms.is_mandatory and not is_ordered and is_hit(books, action.record_ms):
         row = lapse(row, "holders could not pay in a market-wide stop")  # The date could not move. The rights stay.
@@ -150,10 +154,10 @@ def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorg
         return False
     if any(each.is_busy(books, asset) for each in catalogue.reorganisation if isinstance(each, Busy)):
         return True
-    others = {each: require_action(books, each) for each in involved_in(books, asset) if each != terms.id}
+    record_ms = require_action(books, terms.id).record_ms
+    others = not_announced_for_later(books, asset, terms.id, record_ms)
     if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return bool(others) or any(books.rows(Seizing))
-    record_ms = require_action(books, terms.id).record_ms
     return is_being_seized(books, [asset, *paid_assets(terms)]) or any(
         other.terms.kind is ActionKind.REORGANISATION or (other.pay_ms < record_ms and is_being_paid(books, at, other))
         for at, other in others.items()

@@ -35,6 +35,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
@@ -93,8 +94,13 @@ class AnnounceReorganisationRule:
         require_reorganisable(books, operation, place.time_ms)
 
 
-def announce_reorganisation(books: Books, place: BlockContext, terms: AnnounceReorganisation) -> None:
-    """Validate and write a reorganisation whose signatures have been checked."""
+def announce_reorganisation(
+    books: Books, place: BlockContext, terms: AnnounceReorganisation, *, supersedes: bool = False
+) -> None:
+    """Validate and write a reorganisation whose signatures have been checked.
+
+    One that ``supersedes`` may precede announced actions in its asset, and must withdraw them after its commit point.
+    """
     identifier, asset = terms.id, terms.asset
     if books.row(ActionRow, ActionRow.key(identifier)) is not None:
         raise Refused(Reason.IDENTIFIER_USED)
@@ -112,7 +118,7 @@ def announce_reorganisation(books: Books, place: BlockContext, terms: AnnounceRe
     if terms.kind is ReorganisationKind.TENDER:
         holders.judge(books, place, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):
-        involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory)
+        involve(books, each, identifier, record_ms, is_last=each == asset and terms.is_mandatory, supersedes=supersedes)
     days = terms.record_day, terms.record_day
     summary = AnnounceAction(terms.by, terms.salt, ActionKind.REORGANISATION, asset, 1, asset, 0, *days, terms.calendar)
     put_action(books, identifier, ActionRow(summary, record_ms, record_ms, record_ms))
@@ -160,10 +166,19 @@ def involved_in(books: Books, asset: bytes) -> list[bytes]:
     return [key[17:49] for key, _ in islice(books.rows(Involved, Involved.prefix(asset)), _MAX_LISTED)]
 
 
-def involve(books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False) -> None:
+def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, record_ms: int) -> dict[bytes, ActionRow]:
+    """Return the other actions of ``involved_in``, without those whose record dates are still to end after this one."""
+    others = {each: require_action(books, each) for each in involved_in(books, asset) if each != identifier}
+    return {at: x for at, x in others.items() if x.status is not ActionStatus.ANNOUNCED or x.record_ms <= record_ms}
+
+
+def involve(
+    books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False, supersedes: bool = False
+) -> None:
     """Note that an action states quantities of a security. None may outlast a change of that security's units."""
-    listed = {each: require_action(books, each) for each in involved_in(books, asset) if each != identifier}
-    others = {each: action for each, action in listed.items() if action.status is not ActionStatus.WITHDRAWN}
+    listed = [each for each in involved_in(books, asset) if each != identifier]
+    earlier = not_announced_for_later(books, asset, identifier, record_ms if supersedes else U64_MAX)
+    others = {each: action for each, action in earlier.items() if action.status is not ActionStatus.WITHDRAWN}
     has_room = len(others) < MAX_INVOLVED and len(listed) < _MAX_LISTED
     _require(has_room, f"{MAX_INVOLVED} other actions involve {asset_text(asset)}")
     for each, action in others.items():

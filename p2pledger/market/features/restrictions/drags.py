@@ -120,11 +120,11 @@ class ConsentToDragRule(SignedBy):
     who may     each holder once, except the company
     signed by   by
     needs       an open drag-along that the present terms allow, and whose money covers all shares and options;
-                free shares
+                free shares. For the deciding consent: each other action that reorganises the share or pays in it has
+                a later record date than the merger, or ends before it and leaves the units as they are
     changes     these shares move from free to escrowed. With the majority: a merger for cash is announced for today,
-                or with ten days' notice to the holders of options; the buyer's money is paid in for it; other
-                announced actions that reorganise the share or pay in it are withdrawn; a scheduled
-                task releases the consenting shares
+                or with ten days' notice to the holders of options; the buyer's money is paid in for it; a
+                scheduled task releases the consenting shares
     refuses     unknown_sale, wrong_sale_phase, not_permitted, not_restricted, no_such_right, below_floor, locked_up,
                 transfer_restricted, bad_sale, ineligible, holder_limit, bad_action, the guards
     """
@@ -152,8 +152,10 @@ def _announce_takeover(
     cash = (Outturn(row.money, row.price),)
     day = place.time_ms // DAY_MS + NOTICE_DAYS * bool(_options(books, row.asset))
     terms = AnnounceReorganisation(row.buyer, identifier[:16], ReorganisationKind.MERGER, row.asset, day, cash)
-    withdraw_involved(books, place, row.asset, operation)  # Otherwise one for a distant day would block every drag.
-    announce_reorganisation(books, place, terms)
+    # An action for a distant day must not block every drag.
+    if not place.has(Gate.ONE_COMMIT_POINT):
+        withdraw_involved(books, place, row.asset, operation)
+    announce_reorganisation(books, place, terms, supersedes=place.has(Gate.ONE_COMMIT_POINT))
     reference, _ = next(participants(books, identifier, Side.BUY))
     route = row.buyer, spot_of(reference), row.buyer, Spot(Bucket.PAID_IN, terms.id)
     price = value_of(books, row, row.quantity, rounds_up=True)

@@ -21,7 +21,11 @@ from p2pledger.market.conditions.restrictions import (
     require_reorganisable,
 )
 from p2pledger.market.feature import Busy, Follower, Stage
-from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
+from p2pledger.market.features.corporate_actions.elections import return_election
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, require_reorganisation
+from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
+from p2pledger.market.features.corporate_actions.reorganisation_steps import funding_in
+from p2pledger.market.features.corporate_actions.servicing import withdraw_involved
 from p2pledger.market.features.restrictions.closing import PAGE
 from p2pledger.market.features.restrictions.rows import (
     OpenSale,
@@ -34,9 +38,10 @@ from p2pledger.market.features.restrictions.rows import (
     release,
     require_sale,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT
+from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.market.move import force
+from p2pledger.market.move import force, move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import Side
@@ -55,6 +60,24 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: R
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
     else:
         require_room(require_asset(books, change.asset).issued, change.circulating)
+
+
+def _withdraw_later(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> bool:
+    """Withdraw the actions that a drag-along supersedes, and free their shares: their own tasks would come too late."""
+    if change.terms not in row.takeover:
+        return False
+    withdraw_involved(books, place, change.asset, 0)
+    for other in (require_reorganisation(books, at) for at in involved_in(books, change.asset) if at != change.id):
+        terms = other.terms
+        if terms.asset == change.asset:
+            if page := list(islice(books.rows(Election, Election.prefix(terms.id[:16])), PAGE)):
+                for _, election in page:
+                    return_election(books, place, election)
+                return True
+        elif units := funding_in(books, other, change.asset):
+            route = terms.by, Spot(Bucket.PAID_IN, terms.id), terms.by, FREE_SPOT
+            move(books, place, Movement(change.asset, *route, units, Cause.RETURN, 0))
+    return False
 
 
 def _rescaled(change: Change, units: int) -> int:
@@ -111,6 +134,7 @@ FOLLOWERS: Final[tuple[Follower[Any] | Busy, ...]] = (
     Busy(_is_closing),
     Follower(RestrictionRow, Stage.CHECK, _check, RestrictionRow.prefix),
     Follower(OpenSale, Stage.CANCEL, _cancel_sale, OpenSale.prefix),
+    Follower(RestrictionRow, Stage.CANCEL, _withdraw_later, RestrictionRow.prefix, Gate.ONE_COMMIT_POINT),
     Follower(OpenSale, Stage.FOLLOW, _rescale_sale, OpenSale.prefix),
     Follower(RestrictionRow, Stage.FOLLOW, _follow_terms, RestrictionRow.prefix),
 )

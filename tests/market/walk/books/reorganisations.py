@@ -104,7 +104,11 @@ class Reorganisations:
             x.row(Reorganisation, Reorganisation.key(task.reference)) if event else None
             for x in (task.before, task.after)
         )
+        if was and was.step is Step.CANCEL and not event.is_signed:
+            self._supersede(task.after, {event.terms.asset})
         for _, election, left in task.changed(Election):
+            if election and self.events[election.action].is_withdrawn:
+                continue
             if election and not left and not (was and was.step in (Step.SETTLE_ELECTIONS, Step.RETURN_ELECTIONS)):
                 yield from self._void(election, _is_ordered(task.before, election, self.events[election.action].terms))
         for other in self.events.values():
@@ -116,6 +120,12 @@ class Reorganisations:
             yield from (
                 f"{what} of {asset_text(event.terms.asset)}: {x}" for x in self._step(task, place, event, was, now)
             )
+
+    def _supersede(self, books: Books, dragged: set[bytes]) -> None:
+        """A drag-along withdraws the other actions that name the share: from version 6 on, after its commit point."""
+        for identifier, event in self.events.items():
+            if dragged & {event.terms.asset, *(each.asset for each in event.terms.outturns)} and not event.tasks:
+                event.is_withdrawn |= books.row(ActionRow, ActionRow.key(identifier)).status is ActionStatus.WITHDRAWN
 
     def _void(self, election: Election, is_ordered: bool) -> Iterator[str]:
         self.events[election.action].elections.pop((election.account, election.option), None)
@@ -267,16 +277,13 @@ class Reorganisations:
                 self.events[act.action].is_withdrawn = True
             elif isinstance(act, Elect):
                 self.events[act.action].elections[act.by, act.option] = act.units
-        # A drag-along announces its own merger, and withdraws the other actions that name the share.
         dragged = {
             now.terms.asset
             for key, was, now in block.changed(Reorganisation)
-            if was is None and not self.events[key[1:33]].is_signed
+            if was is None and not self.events[key[1:33]].is_signed and block.rules_version < 6
         }
-        for identifier, event in self.events.items():
-            if dragged & {event.terms.asset, *(each.asset for each in event.terms.outturns)} and not event.tasks:
-                status = block.after.row(ActionRow, ActionRow.key(identifier)).status
-                event.is_withdrawn |= status is ActionStatus.WITHDRAWN
+        self._supersede(block.after, dragged)
+        for event in self.events.values():
             if event.is_withdrawn:
                 continue
             if not event.tasks:
