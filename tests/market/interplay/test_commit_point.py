@@ -81,6 +81,19 @@ def test_an_outturn_that_is_frozen_for_all_holders_is_no_funding():
     assert_lapses_without_trace(world, twin, terms, "order ")
 
 
+@pytest.mark.parametrize(("kind", "shares"), [("cash_merger", 1_000), ("split", 2_000)])
+def test_a_freeze_of_all_holders_during_the_count_keeps_their_units_from_becoming_free_cash(kind, shares):
+    world = resting()
+    world.set_parameters(due_per_block=1)
+    terms = announced(world, kind)
+    carry_out(world, terms, Step.COUNT_POSITIONS)
+    world.do(by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
+    assert carry_out(world, terms).lapsed.startswith("order ") == (kind == "cash_merger")
+    assert (world.holding("alice", SHARE).total, world.holding("alice", CASH).total) == (shares, 50_000)
+    world.pass_days(0.01)
+    world.refuse("order_stops", Transfer(ALICE, BOB, SHARE, 1), "alice")
+
+
 def test_a_drag_along_that_lapses_leaves_an_open_sale():
     world = company.restricted(needs_approval=True)
     sale = company.accepted(world, 50, seller=BOB, buyer=CAROL)

@@ -37,6 +37,7 @@ from p2pledger.market.conditions.corporate_actions import (
     ActionStatus,
     require_action,
 )
+from p2pledger.market.conditions.order_guard import require_not_frozen_for_all
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import (
     Change,
@@ -228,6 +229,8 @@ def _fund(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorgani
         raise Refused(Reason.OVERFLOW, "the supply would exceed 64 bits")
     if place.has(Gate.ONE_COMMIT_POINT):
         _require_usable(books, place, row)
+        if change.others or not change.kept:  # Such an order may have come since CHECK.
+            require_not_frozen_for_all(books, place, terms.asset)
     for need in row.needs:
         missing = int.from_bytes(need.amount, "big") - funding_in(books, row, need.asset)
         try:

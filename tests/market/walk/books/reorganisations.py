@@ -197,6 +197,7 @@ class Reorganisations:
             paid += [terms.asset] * (terms.kind is Kind.TENDER and is_elected)
             is_void |= any(books.asset(asset).flags & _UNUSABLE & ~AssetFlag.ORDERED for asset in paid)
             is_short |= any(books.asset(asset).flags & _UNUSABLE for asset in (*paid, *margin))
+            is_short |= lapsed.startswith("order ") and bool(books.asset(terms.asset).flags & AssetFlag.ORDERED)
         new = sum(change for at, change in due.items() if at[0] == terms.asset and at[2] != SHARE)
         is_huge = books.asset(terms.asset).issued + abs(new) + event.supply >= 2**63
         buys = terms.kind is Kind.TENDER and any(event.elections.values())
