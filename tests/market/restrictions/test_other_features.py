@@ -19,7 +19,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account
-from tests.market.reorganising import Kind, announce, carry_out, dated, outturn
+from tests.market.reorganising import Kind, Step, announce, carry_out, dated, outturn
 from tests.market.reorganising import terms_of as reorganisation
 from tests.market.restrictions.company import (
     ALICE,
@@ -176,8 +176,9 @@ def test_shares_that_a_merger_has_left_pledged_are_dragged_into_the_pledge():
 
 
 def test_investors_waive_nothing_while_the_register_is_closed():
-    """Rights that are not funded keep the split waiting for a day, which is all the time that investors have."""
+    """Under rules version 5, unfunded rights keep the split waiting for a day, which is all that investors have."""
     world = unrestricted()
+    world.rules_version = 5
     world.do(replace(RIGHTS, record_day=TODAY, payment_day=TODAY + 1), "issuer", "csdc")
     restricted(world, investor_days=1)
     split = announce(world, reorganisation(Kind.SPLIT, outturn(SHARE, 2)), days=2)
@@ -191,3 +192,19 @@ def test_investors_waive_nothing_while_the_register_is_closed():
     assert require_sale(world.books, sale).phase is Phase.INVESTORS_DECIDE
     send(world, TagAlong(BOB, sale, SHARE))
     assert (run_to(world, sale), shares(world)) == ("completed", (400, 200, 100, 300, 0))
+
+
+@pytest.mark.parametrize("step", [Step.WAIT, Step.CONVERT_POSITIONS, Step.FOLLOW])
+def test_a_deadline_in_a_closed_register_is_extended_however_soon_it_reopens(step):
+    world = restricted(investor_days=1)
+    split = announce(world, reorganisation(Kind.SPLIT, outturn(SHARE, 2)), days=1)
+    world.wait_until((TODAY + 1) * DAY_MS + HOUR_MS // 2)
+    sale = accepted(world, 300)
+    world.set_parameters(due_per_block=1)
+    world.wait_until((TODAY + 2) * DAY_MS)
+    carry_out(world, split, step)
+    world.wait_until(require_sale(world.books, sale).due_ms)
+    assert carry_out(world, split).lapsed == ""
+    world.pass_days(0.01)
+    send(world, TagAlong(BOB, sale, SHARE))
+    assert (run_to(world, sale), shares(world)) == ("completed", (800, 400, 200, 600, 0))

@@ -20,6 +20,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, shortened
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.conditions.restrictions import put_restriction, restriction_of
 from p2pledger.market.features.restrictions.rows import (
     FIRST,
@@ -42,6 +43,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.move import move
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.reasons import Reason
@@ -57,8 +59,12 @@ _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFL
 def advance_sale(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: ends the phase of a sale, or does the next page of its closing."""
     row = require_sale(books, reference)
-    is_closed = require_asset(books, row.asset).flags & AssetFlag.CLOSED  # Reading it waits for a conversion.
     is_waiver = row.phase in (Phase.COMPANY_DECIDES, Phase.INVESTORS_DECIDE)
+    # Reading the asset postpones the task until the register has reopened, when the closure can no longer be seen.
+    if is_waiver and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
+        is_closed = books.row(Closure, Closure.key(row.asset)) is not None
+    else:
+        is_closed = bool(require_asset(books, row.asset).flags & AssetFlag.CLOSED)
     is_late = row.extended is not row.phase and place.time_ms > row.due_ms + _OUTAGE_MS
     is_late = is_late or stopped_ms(books, place, row.due_ms) > 0
     if is_waiver and (is_late or is_closed):
