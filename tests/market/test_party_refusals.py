@@ -209,6 +209,8 @@ ELSEWHERE = {
     ("register_account", "transfer_restricted"), ("allocate", "transfer_restricted"),
     # It needs a confidential pool: confidential/test_market.py.
     ("set_holder_rules", "asset_is_pooled"),
+    # It needs a mirror that becomes native: interplay/test_limits_miss_second_register.py.
+    ("describe", "above_authorised"), ("describe", "transfer_restricted"),
 }  # fmt: skip
 
 

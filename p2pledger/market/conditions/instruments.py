@@ -12,12 +12,14 @@ from __future__ import annotations
 
 from dataclasses import fields
 from fractions import Fraction
+from math import ceil, prod
 from typing import ClassVar, Final, Self
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
 from p2pledger.market.conditions.parties import holder_of, same_party
+from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
@@ -42,6 +44,7 @@ __all__ = [
     "outstanding",
     "registers_of",
     "require_issuable",
+    "used_issue_size",
 ]
 
 _ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("accredited_issuers"))
@@ -115,7 +118,7 @@ def circulating(books: Books, asset: bytes) -> int:
 
 
 def outstanding(books: Books, asset: bytes) -> int:
-    """What counts toward the issue size of an asset: issued less redeemed, of a native security over all registers."""
+    """Return the smallest units issued less redeemed; for a native security, in all registers of its ISIN."""
     row = require_asset(books, asset)
     if row.kind is AssetKind.MONEY or is_mirror(books, asset):
         return row.circulating
@@ -124,9 +127,10 @@ def outstanding(books: Books, asset: bytes) -> int:
 
 
 def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes, Fraction]:
-    """Return the assets that share an asset's limits on issuance, each with its smallest unit in whole units.
+    """Return the assets that share an asset's limits on issuance, each with the relative size of its smallest unit.
 
     They are the native securities of one ISIN and one issuer. Another issuer's asset neither uses nor sets a limit.
+    A split that has reached only some of the registers makes their units smaller.
     """
     own = require_asset(books, asset)
     found = {asset: own}
@@ -134,7 +138,18 @@ def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes,
         for name, other in books.rows(Asset, asset[:12]):
             if other.kind is own.kind and same_party(books, other.issuer, own.issuer) and not is_mirror(books, name):
                 found[name] = other
-    return {name: Fraction(1, 10**row.decimals) for name, row in found.items()}
+    if len(found) == 1:
+        return {asset: Fraction(1)}
+    splits = {name: prod(each.kept for each in changes_since(books, name) if each.is_rescaling) for name in found}
+    return {name: Fraction(1, 10**row.decimals) / splits[name] for name, row in found.items()}
+
+
+def used_issue_size(books: Books, place: BlockContext, asset: bytes) -> int:
+    """Return what counts toward an asset's issue size, in its own smallest units."""
+    if not place.has(Gate.LIMITS_SPAN_REGISTERS):
+        return outstanding(books, asset)
+    registers = registers_of(books, place, asset)
+    return ceil(sum(circulating(books, name) * unit for name, unit in registers.items()) / registers[asset])
 
 
 def require_issuable(books: Books, place: BlockContext, asset: bytes, more: int) -> None:
@@ -205,5 +220,6 @@ class IssueGuard:
             return
         if not is_accredited(books, place, holder_of(books, row.issuer)):
             raise Refused(Reason.NOT_ACCREDITED, rule=f"accreditation for {asset_text(movement.asset)}")
-        if instrument.issue_size and outstanding(books, movement.asset) + movement.amount > instrument.issue_size:
+        size = instrument.issue_size
+        if size and used_issue_size(books, place, movement.asset) + movement.amount > size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(movement.asset)}")

@@ -9,11 +9,12 @@ from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetOptionPool
 from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind
 from tests.market import test_ballots as ballots
 from tests.market.cap_table.company import ALICE, BOB, COMMON, GRANT, ISSUER, company
 from tests.market.market_world import CASH, SHARE, account, founded
-from tests.market.reorganising import MANDATORY, reorganise, with_outturns
+from tests.market.reorganising import MANDATORY, announce, outturn, reorganise, terms_of, with_outturns
 from tests.market.restrictions.company import restricted
 from tests.market.test_ballots import SHARE_ACROSS
 from tests.market.trading import salt
@@ -113,3 +114,47 @@ def test_a_company_above_its_limit_at_the_upgrade_honours_its_options_and_can_ra
     world.do(ExerciseOptions(SHARE, "EC-1", 480, GRANT.price, CASH), "bob")
     world.do([replace(each, authorised=12_000) for each in (COMMON, second)], "issuer")
     world.do(Issue(SHARE, BOB, 520), "issuer")
+
+
+def test_an_issue_size_counts_whole_units_of_its_own_issuer() -> None:
+    for terms, signer in (({"decimals": 2}, "issuer"), ({"issuer": BOB}, "bob")):
+        world = founded()  # 2,000 shares are issued.
+        world.do(replace(SECOND, **terms), signer, "ccdc")
+        world.do(Issue(SHARE_ACROSS, BOB, 10_000), signer)
+        world.do(*described(SHARE, 2_500))
+        room = 400 if signer == "issuer" else 500
+        world.refuse("above_issue_size", Issue(SHARE, BOB, room + 1), "issuer")
+        world.do(Issue(SHARE, BOB, room), "issuer")
+
+
+def split(world, asset, new):
+    terms = terms_of(ReorganisationKind.SPLIT, outturn(asset, new), asset=asset)
+    announce(world, terms, 1, ("issuer", "csdc" if asset == SHARE else "ccdc"))
+
+
+@pytest.mark.parametrize("reason", ["above_authorised", "above_issue_size"])
+def test_a_split_in_one_register_makes_no_room_in_another(reason) -> None:
+    world = with_second(company() if reason == "above_authorised" else founded())
+    if reason == "above_issue_size":
+        world.do(*described(SHARE, 10_000))
+    split(world, SHARE, 10)
+    world.pass_days(3)
+    world.refuse(reason, Issue(SHARE_ACROSS, BOB, 8_001), "issuer")
+    world.do(Issue(SHARE_ACROSS, BOB, 7_000), "issuer")
+    world.refuse(reason, Issue(SHARE, BOB, 10_001), "issuer")
+    split(world, SHARE_ACROSS, 10)
+    world.pass_days(3)
+    world.do(Issue(SHARE, BOB, 10_000), "issuer")
+    assert outstanding(world.books, SHARE) == 100_000
+
+
+def test_a_split_in_both_registers_on_one_day_keeps_the_room() -> None:
+    world = with_second(company())
+    world.do(*described(SHARE, 10_000))
+    world.do(Issue(SHARE_ACROSS, BOB, 7_000), "issuer")
+    for asset in (SHARE, SHARE_ACROSS):
+        split(world, asset, 10)
+    world.pass_days(3)
+    world.do(Issue(SHARE_ACROSS, BOB, 10_000), "issuer")
+    assert outstanding(world.books, SHARE) == 100_000
+    world.refuse("above_issue_size", Issue(SHARE, BOB, 1), "issuer")

@@ -15,8 +15,8 @@ from p2pledger.market.conditions.instruments import (
     Accreditation,
     InstrumentRow,
     is_accredited,
-    outstanding,
     require_issuable,
+    used_issue_size,
 )
 from p2pledger.market.conditions.lookalikes import NameKind, free_name, require_distinct, take_name
 from p2pledger.market.conditions.membership import acting_for
@@ -85,7 +85,7 @@ class DescribeRule:
                 operation.documents,
             ),
         )
-        if operation.issue_size and outstanding(books, asset) > operation.issue_size:
+        if operation.issue_size and used_issue_size(books, place, asset) > operation.issue_size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(asset)}")
         was_mirror = present is not None and present.nature is Nature.MIRROR
         if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
