@@ -27,6 +27,7 @@ from p2pledger.primitives.market.offerings import Subscribe, WithdrawSubscriptio
 from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import Elect, ReorganisationKind
 from p2pledger.primitives.market.repos import EndRepo
+from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.schema.forms import operation_name
@@ -517,7 +518,8 @@ def test_no_operation_or_task_moves_units_in_a_stop(seed):
         operations = room.drawn(kind)
         if not any(isinstance(each, Order | StopMarket) for each in operations):
             outcome = stage.block([room.transaction(operations)], stage.now_ms + 5 * DAY_MS // len(kinds) // 2)
-            succeeded |= {operation_name(type(each)) for each in operations if outcome.receipt(0).succeeded}
+            others = [each for each in operations if getattr(each, "phase", None) is not BookPhase.CLOSED]
+            succeeded |= {operation_name(type(each)) for each in others if outcome.receipt(0).succeeded}
             assert totals() == before, kind
     assert {"propose", "publish_value"} <= succeeded <= {operation_name(kind) for kind in RULES if kind.runs_in_stop}
     assert sum(1 for _ in room.books.rows(Postponed)) > 5

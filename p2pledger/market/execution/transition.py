@@ -480,7 +480,7 @@ def _execute_operations(
     taken = 0
     for index, operation in enumerate(signed.transaction.operations):
         try:
-            require_open(books, operation)
+            require_open(books, place, operation)
             if budget is not None:
                 taken = budget.take(books, operation, taken, place.rules_version)
             try:

@@ -1,10 +1,12 @@
 """Regulators stop the market during Monday's opening call. The guide says that orders lapse, and can be withdrawn."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.market.features.exchange.rows import AUCTION_GRACE_MS, Stage
 from p2pledger.market.features.exchange.uncrossing import work_of
-from p2pledger.primitives.market.trading import BookPhase, PhaseChange, TimeInForce
+from p2pledger.primitives.market.trading import BookPhase, PhaseChange, SetBookPhase, TimeInForce
 from tests.market.exchange.venue import ask, bid, book, cancel, depth, enter, listed, outcome_of, run
 from tests.market.market_world import BOND, CASH, founded
 from tests.market.test_stop import stopped
@@ -149,3 +151,29 @@ def test_a_call_of_version_5_ends_by_the_rules_in_force_after_the_stop(rules_ver
     world.rules_version = rules_version
     run_to(world, at(TODAY + 2, 9))
     assert world.free("carol", BOND) == bought
+
+
+@pytest.mark.parametrize("phase", [BookPhase.CALL, BookPhase.CONTINUOUS])
+def test_a_venue_without_a_timetable_ends_the_day_during_a_stop(phase) -> None:
+    world = founded()
+    listed(world)
+    closing = SetBookPhase(book(world).row.venue, book(world).id, BookPhase.CLOSED)
+    world.do(replace(closing, phase=phase), "sse")
+    order = enter(world, *[ask("alice", 100, 100)] * phase.is_call, bid("carol", 100, 100))
+    stopped(world, at(TODAY + 2, 9))
+    world.refuse("market_stopped", replace(closing, phase=BookPhase.BATCH), "sse")
+    world.rules_version = 5
+    world.refuse("market_stopped", closing, "sse")
+    world.rules_version = 6
+    world.do(closing, "sse")
+    run_to(world, at(TODAY + 2, 10))
+    assert (outcome_of(world, order)[:2], depth(world)) == (("expired", 0), ([], []))
+
+
+def test_a_venue_closes_a_book_whose_auction_a_stop_interrupts() -> None:
+    world, last = in_auction()
+    stopped(world, at(TODAY, 12))
+    bought = world.free("carol", BOND)
+    world.do(SetBookPhase(book(world).row.venue, book(world).id, BookPhase.CLOSED), "sse")
+    run_to(world, at(TODAY, 12, 1))
+    assert (world.free("carol", BOND), outcome_of(world, last)[:2]) == (bought, ("expired", 0))

@@ -25,6 +25,7 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.exchange.terms import book_of_terms
 from p2pledger.market.features.exchange.uncrossing import begin, next_stage, require_idle
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.indexes import request_indexing
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, HaltBook, SetBook, SetBookPhase
@@ -109,7 +110,7 @@ class SetBookPhaseRule:
 
     def execute(self, books: Books, operation: SetBookPhase, place: BlockContext) -> None:
         book = _own_book(books, place, operation)
-        if operation.phase is not BookPhase.DELISTED:
+        if operation.phase is not BookPhase.DELISTED and not current_stop(books):  # A stop holds up the book's work.
             require_idle(book)
         change_phase(book, operation.phase)
 

@@ -11,7 +11,7 @@ An operation may run only if no units change hands by it, except under a regulat
 * consensus, governance, and the native money that pays for both;
 * supervision and due process;
 * keys, signatures and information. The operations of a draft are checked like any others;
-* cancellations, so that nobody has to meet the reopening with prices from before the stop;
+* cancellations, and from rules version 6 on the close of a book, so that nobody meets the reopening with old prices;
 * rights with a deadline, and notices whose day matters, such as the claim of a hash lock. Their payments wait;
 * relaying, since links would expire without headers. A decided trade waits for its scheduled task.
 
@@ -35,8 +35,10 @@ from p2pledger.market.features.orders.rules import require_approver
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket
+from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
@@ -97,9 +99,12 @@ def _following(books: Books, stop: MarketStop) -> MarketStop:
     )
 
 
-def require_open(books: Books, operation: Operation) -> None:
+def require_open(books: Books, place: BlockContext, operation: Operation) -> None:
     """Refuse with ``market_stopped`` if a stop suspends this operation."""
-    if (stop := current_stop(books)) is not None and not operation.is_open_in_stop():
+    if (stop := current_stop(books)) is None or operation.is_open_in_stop():
+        return
+    closes_book = isinstance(operation, SetBookPhase) and operation.phase is BookPhase.CLOSED
+    if not (closes_book and place.has(Gate.DAY_ORDERS_END_WITH_DAY)):
         raise Refused(Reason.MARKET_STOPPED, name_of(stop.order))
 
 
