@@ -26,7 +26,7 @@ from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
-from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, party_of
+from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, live_accounts_of, party_of
 from p2pledger.market.conditions.pools import PoolFreeze
 from p2pledger.market.conditions.powers import Outcome
 from p2pledger.market.conditions.segregation import is_segregated
@@ -253,9 +253,9 @@ def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int
 
 
 def accounts_under(books: Books, party: bytes) -> list[bytes]:
-    """All accounts of a party. ``order_too_wide`` where they are more than one order can reach."""
+    """Return a party's live accounts. ``order_too_wide`` if they are more than one order can reach."""
     accounts = []
-    for account in accounts_of(books, party):
+    for account in live_accounts_of(books, party):
         accounts.append(account)
         if len(accounts) > MOST_ACCOUNTS:
             raise Refused(Reason.ORDER_TOO_WIDE)

@@ -27,6 +27,7 @@ __all__ = [
     "PartyAccount",
     "accounts_of",
     "finished_prefix",
+    "finished_programs_of",
     "has_role",
     "holder_of",
     "live_accounts_of",
@@ -127,8 +128,12 @@ def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
     for account in live_accounts_of(books, party):
         room -= 1
         yield account
-    for key, _ in islice(books.rows(PartyAccount, finished_prefix(party)), max(0, room)):
-        yield key[32:]
+    yield from finished_programs_of(books, party, max(0, room))
+
+
+def finished_programs_of(books: Books, party: bytes, limit: int) -> Iterator[bytes]:
+    """Yield the first of the finished programs that ``live_accounts_of`` leaves out."""
+    return (key[32:] for key, _ in islice(books.rows(PartyAccount, finished_prefix(party)), limit))
 
 
 def live_accounts_of(books: Books, party: bytes) -> Iterator[bytes]:

@@ -86,3 +86,13 @@ def test_a_freeze_binds_finished_programs_beyond_the_accounts_that_it_flags(few_
     assert check_invariants(world.version) == []
     for each in programs:
         world.refuse("order_stops", SweepProgram(account("dave"), each, CASH, 1), "dave")
+
+
+def test_an_order_over_present_holdings_reaches_every_finished_program(few_accounts):
+    world = founded()
+    programs = deals(world, 9)
+    world.do([Issue(CASH, each, 1) for each in programs], "icbc")
+    world.do(by_authority(power=Power.FREEZE, party=BROKER, asset=CASH, catches_later=False), "regulator", "court")
+    assert check_invariants(world.version) == []
+    for each in programs:
+        world.refuse("order_stops", SweepProgram(account("dave"), each, CASH, 1), "dave")

@@ -46,7 +46,7 @@ from p2pledger.market.conditions.orders import (
     over_key,
     taking,
 )
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import finished_programs_of, holder_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.programs import programs_last
 from p2pledger.market.conditions.segregation import is_segregated
@@ -84,7 +84,9 @@ def holdings_in(books: Books, order: OrderRow, left_out: bytes = b"") -> Iterato
     ``order_too_wide`` where more would have to be looked at than one operation may.
     """
     subject, all_accounts = subject_of(order)
-    accounts = accounts_under(books, subject) if all_accounts else [subject]
+    accounts = [subject]
+    if all_accounts:
+        accounts = [*accounts_under(books, subject), *finished_programs_of(books, subject, _MOST_LOOKS + 1)]
     assets = [order.asset] if order.asset else [asset for asset, _ in islice(books.rows(Asset), _MOST_LOOKS + 1)]
     if len(accounts) * len(assets) > _MOST_LOOKS:
         raise Refused(Reason.ORDER_TOO_WIDE)
