@@ -60,7 +60,9 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
     try:
         present = (await client.view(PresentTerms, "present_terms", encode(operation.values()))).statement
     except RequestFailed as refusal:
-        if refusal.code not in ("unknown_view", "not_entitled"):
+        # A share class is withheld only if it exists. An agreement or a claim is withheld either way.
+        is_withheld = refusal.code == "not_entitled" and operation_name(kind) != "set_share_class"
+        if refusal.code != "unknown_view" and not is_withheld:
             raise
         import logging
 

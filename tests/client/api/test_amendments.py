@@ -7,6 +7,7 @@ import trio
 
 from p2pledger.client.api.amendments import AMENDING, REPLACING, with_present_terms
 from p2pledger.client.api.market import Market
+from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.links import AgreeLink
@@ -61,6 +62,15 @@ def test_a_third_party_of_a_closed_network_is_warned_that_it_drafts_with_default
     close(world)
     assert amended(world, terms).threshold == 0
     assert "not_entitled" in caplog.text
+
+
+def test_a_share_class_that_cannot_be_read_is_not_amended_with_defaults():
+    world, terms = founded(), SetShareClass(SHARE, "A", "A", 10_000)
+    close(world)
+    assert amended(world, terms).authorised == 0
+    world.do(terms, "issuer")
+    with pytest.raises(RequestFailed, match="share class"):
+        amended(world, terms)
 
 
 def test_help_says_what_becomes_of_omitted_terms():
