@@ -45,6 +45,11 @@ def test_sessions_meet_every_fill_auction_and_cancellation():
     assert not missing
 
 
+@pytest.mark.slow
+def test_a_coupon_is_announced_and_paid_in_one_block():
+    play(1168, Tally())
+
+
 def _newest_first(_):
     return lambda order: rank_of(order.side, order.price) + (2**64 - 1 - order.sequence).to_bytes(8, "big")
 

@@ -34,7 +34,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from p2pledger import core
@@ -245,6 +245,10 @@ class _Walked:
                     self._escrow_out(item.reference, is_fulfilled=self.row(EscrowRow, item.reference).is_claimed)
                 case DueKind.RECORD_HOLDERS | DueKind.PAY_HOLDERS:
                     self._holders_paid(item.reference)
+                case DueKind.BOND:  # After an outage it may announce a payment that is made in the same block.
+                    for identifier in actions_of(self.after, item.reference[:16]):
+                        if self.before.row(ActionRow, ActionRow.key(identifier)) is None:
+                            self._holders_paid(identifier)
                 case DueKind.RESUME_ACTIONS:
                     for row_key, _ in self.before.rows(OpenAction):
                         self._holders_paid(row_key[17:49])
@@ -343,16 +347,15 @@ class _Walked:
 
     def _holders_paid(self, identifier: bytes) -> None:
         """Who is written down is paid; where the record day ends in the same block, who holds the asset then."""
-        row = self.before.row(ActionRow, ActionRow.key(identifier))
-        assert row is not None
+        now = self.after.row(ActionRow, ActionRow.key(identifier))
+        assert now is not None
+        row = self.before.row(ActionRow, ActionRow.key(identifier)) or replace(now, paid_in=0)
         if row.is_for_vote:
             return
         self.found.leave(row.terms.money, row.terms.by, PAID_IN, row.paid_in, identifier)
         written = [row_key[33:65] for row_key, _ in self.before.rows(Entitled, Entitled.prefix(identifier))]
         holders = [account for asset, account, _, _ in self.spots if asset == row.terms.asset]
         self.found.gains |= {(row.terms.money, account) for account in (*written, *holders)}
-        now = self.after.row(ActionRow, ActionRow.key(identifier))
-        assert now is not None
         if row.is_drawn or now.paid_in > row.paid_in or now.total:
             self.found.set_aside(row.terms.money, row.terms.by, PAID_IN, max(0, now.due - row.paid_in), identifier)
         if now.total:
