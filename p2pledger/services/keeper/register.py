@@ -81,7 +81,7 @@ COMMIT;
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
 """Begin the salt of a transaction that collects income, and say how it is passed on. The record time follows."""
-PASSED_ON: Final = b"p2pl"
+PASSED_ON: Final = b"p2pl:"
 """Begins the salt of the service's payments from a pool's collected income. Any other was made by hand."""
 
 
@@ -290,7 +290,9 @@ class Register:
             if operation.target == pool_account(asset):
                 self.db.execute("INSERT OR IGNORE INTO segregated VALUES (?)", [identifier])
         elif operation.action == collected_id(money) and not salt.startswith(PASSED_ON):
-            open_ones = self.db.execute("SELECT id FROM collections WHERE asset = ? AND money = ?", [asset, money])
+            # Collections of rules version 5 are in the keeper's account, so this payment is no part of them.
+            query = "SELECT id FROM collections WHERE asset = ? AND money = ? AND id IN segregated"
+            open_ones = self.db.execute(query, [asset, money])
             marks = [[paid_by_hand(collection, operation.target)] for (collection,) in open_ones]
             self.db.executemany("INSERT OR IGNORE INTO own_salts VALUES (?)", marks)
         if operation.action == self.pools[asset].redemption:  # Also if it is paid by hand.

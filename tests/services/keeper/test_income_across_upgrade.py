@@ -1,0 +1,55 @@
+"""A keeper's service runs on while its network goes from rules version 5 to 6, with a coupon half distributed."""
+
+import pytest
+
+from p2pledger.client.confidential.wallet import Wallet
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.market.changes import ActivateRules
+from p2pledger.primitives.market.confidential import collected_id, pool_account
+from p2pledger.primitives.names import asset_id
+from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
+from tests.services.keeper.test_income import announce, cash, eventually, issue, logged
+from tests.services.keeper.test_successor_keeper_pays_no_coupon import enact
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize("by_hand", [False, True])
+async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(caplog, by_hand):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND, CNY, rules=5, overrides={"epoch_blocks": 20}) as desk:
+        ledger, client = desk.ledger, desk.ledger.client
+        await issue(desk)  # A has 67 bonds in notes, and B 33.
+        await ledger.lodge_tickets(A, CNY)
+        await announce(desk, "interest", "100", 1)
+        await desk.cluster.fast_forward("14d")
+        await logged(caplog, "1 of 2 holders are not paid yet")  # B has no tickets.
+
+        async def is_upgraded():
+            return Block.decode((await client.block(await client.final_height())).block).header.protocol_version == 6
+
+        await enact(desk, ActivateRules(6))
+        await eventually(is_upgraded)
+        await announce(desk, "interest", "200", 15)
+        await desk.cluster.fast_forward("14d")
+
+        async def has_both():
+            return await cash(desk, A) == (201, 0)
+
+        await eventually(has_both)
+        await desk.stop("CSDC", loses_files=by_hand)
+        if by_hand:  # B's note goes back to the collected income, and is paid from there.
+            await desk.stop("ICBC")
+            (await ledger.market.close_pool(by="ICBC", asset=CNY)).check()
+            keys, pool = [desk.cluster.consortium.keypair("CSDC")], pool_account(asset_id(BOND))
+            for outcome in await Wallet(client, pool, keys, keeper=desk.account("CSDC")).withdraw(asset_id(CNY)):
+                outcome.check()
+            payment = {"by": "CSDC", "asset": BOND, "money": CNY, "amount": "66", "target": B}
+            (await ledger.market.pay_pool_income(action=collected_id(asset_id(CNY)).hex(), **payment)).check()
+        else:
+            await ledger.lodge_tickets(B, CNY)
+        caplog.clear()
+        await desk.start("CSDC")
+        await logged(caplog, "is paid to 2 holders", 2)
+        assert [await cash(desk, each) for each in (A, B)] == [(201, 0), (0, 99) if by_hand else (99, 0)]
+        assert (await desk.held("CSDC", CNY), (await ledger.holdings("CSDC")).get(CNY, 0)) == (0, 0)
