@@ -151,6 +151,13 @@ def require_unpooled(books: Books, asset: bytes, what: str) -> None:
             raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while {asset_text(key[1:17])} has a pool")
 
 
+def require_no_pool_income(books: Books, what: str) -> None:
+    """Refuse something that must know every holder of a money, while any pool has income or can receive some."""
+    require_unpooled(books, b"", what)
+    for key, _ in books.rows(Income):
+        raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while the pool of {asset_text(key[1:17])} has income")
+
+
 def require_no_pool_account(books: Books, *accounts: bytes) -> None:
     """Refuse with ``pool_account``. An account that does not exist passes, as it does under earlier rules."""
     if any(pooled_asset(each) and books.account(each) for each in accounts):

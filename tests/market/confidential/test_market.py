@@ -279,9 +279,9 @@ def test_arrears_of_a_redemption_belong_to_the_owners_at_its_payment():
     assert balances(world, BOND) == {}
 
 
-def test_rights_on_a_pools_income_go_to_its_keeper():
+def test_rights_of_version_5_on_a_pools_income_go_to_its_keeper():
     """Their redemption would otherwise count as that of the pool's own asset, and strand its units."""
-    world, bank = pooled(founded()), account("icbc")
+    world, bank = pooled(founded(rules_version=5)), account("icbc")
     world.do([withdrawal(world, 70, CASH), withdrawal(world, 30, CASH), ClosePool(bank, CASH)], "bob", "icbc")
     announced(world, ActionKind.INTEREST, 1, 2_000)
     world.pass_days(2)
@@ -290,6 +290,7 @@ def test_rights_on_a_pools_income_go_to_its_keeper():
     action = AnnounceAction(bank, bytes(16), ActionKind.RIGHTS, CASH, 1, rights, 1, today, today + 1)
     world.do([action, Issue(rights, bank, 10**12)], "icbc", "csdc")
     world.do(FundAction(action.id, rights, 10**12), "icbc")
+    world.rules_version = 6
     world.pass_days(2)
     assert (world.books.holding(rights, pool_account(BOND)).total, world.free("csdc", rights)) == (0, 100)
     assert balances(world, BOND) == {"alice": 100}

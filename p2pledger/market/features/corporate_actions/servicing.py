@@ -51,7 +51,7 @@ from p2pledger.market.conditions.debts import reserved_for_debts
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import same_party
-from p2pledger.market.conditions.pools import require_unpooled
+from p2pledger.market.conditions.pools import require_no_pool_income, require_unpooled
 from p2pledger.market.conditions.reorganisations import Involved
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.conditions.retired import require_not_retired
@@ -254,6 +254,8 @@ class AnnounceActionRule:
             _release_rights(books, before.terms)
         if operation.kind is ActionKind.RIGHTS:
             require_unpooled(books, asset, "rights")
+            if require_asset(books, asset).kind is AssetKind.MONEY and place.has(Gate.SEGREGATED_ASSETS):
+                require_no_pool_income(books, "rights on money")  # They would go to its keeper.
             involve(books, operation.money, identifier, row.pay_ms)
         announce(books, row)
 
