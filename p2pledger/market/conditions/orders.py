@@ -410,6 +410,14 @@ def require_room_for_account(books: Books, place: BlockContext, party: bytes, co
                 raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
 
 
+def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) -> None:
+    """Refuse while an order takes the later credits of all of a party's accounts."""
+    for key, row in books.rows(OrderOver, party):
+        order = books.row(OrderRow, key[48:]) if row.all_take else None
+        if order is not None and order.stands_at(place.time_ms):
+            raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
+
+
 def taking(
     books: Books, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:

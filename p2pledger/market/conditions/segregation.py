@@ -12,6 +12,7 @@ are held for others are therefore never free units of an account that the holder
 
 A freeze over a party still reaches its programs. It only delays payments, and the ledger cannot tell whether a program
 serves others or hides its deployer's own assets. A regulator that finds the latter names the program's account.
+A party whose later credits are being seized deploys no further program, so the accounts to name cannot multiply.
 
 The customers of an omnibus account have shares of its free units instead (``omnibus.py``).
 """
@@ -23,12 +24,20 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AccountFlag
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.primitives.chain.versions import Gate
 
 _KEYLESS: Final = int(AccountFlag.POOL | AccountFlag.PROGRAM)
 
 
 def is_segregated(books: Books, place: BlockContext, account: bytes) -> bool:
-    """Return whether an account holds its units for others. None does before rules version 6."""
+    """Return whether an account holds its units for others. None does before rules version 6.
+
+    A finished program holds them for its heir, so they are the deployer's own if the heir is an account of that party.
+    """
     row = books.account(account) if place.has(Gate.SEGREGATED_ASSETS) else None
-    return row is not None and bool(row.flags & _KEYLESS)
+    if row is None or not row.flags & _KEYLESS:
+        return False
+    program = books.row(ProgramRow, ProgramRow.key(account))
+    return program is None or not program.heir or holder_of(books, program.heir) != program.party

@@ -8,23 +8,25 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
 from p2pledger.market.features.restrictions import terms
-from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.confidential import ClosePool, EnterPool, PayPoolIncome, collected_id, pool_account
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.restrictions import RestrictTransfers
+from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
 from p2pledger.primitives.market.rscoin import EndRscoin
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.rscoin import RscoinRedemption
 from tests.client.confidential.cheap import cheap_leg
 from tests.market.authority import by_authority, release
 from tests.market.confidential import notes
 from tests.market.confidential.test_market import announced, pool, tasks
-from tests.market.market_world import BASE_CASH, BOND, CASH, SHARE, account, founded, with_money
-from tests.market.programs.assembly import call, deploy, functions, pay
-from tests.market.programs.test_calls import allow, purse
+from tests.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
+from tests.market.programs.assembly import call, deploy, deployment, functions, pay
+from tests.market.programs.test_calls import PURSE, allow, purse
+from tests.market.reorganising import NEW_SHARE
 from tests.market.rscoin import test_rules as rscoin
 
 ALICE, BOB, DAVE, BROKER, CSDC = map(account, ("alice", "bob", "dave", "broker", "csdc"))
@@ -151,6 +153,29 @@ def test_a_note_of_an_owner_under_an_order_is_seized_only_whole(terms):
     assert world.free("dave", BOND) == 70
 
 
+@pytest.mark.parametrize("has_income", [False, True])
+def test_no_rights_are_distributed_on_money_that_a_pool_can_hold(has_income):
+    """They would go to the keeper's own account."""
+    world = founded()
+    notes.open_pool(world, BOND)
+    if has_income:
+        notes.enter(world, BOND, "alice", ("alice", 70), ("alice", 30))
+        action = announced(world, ActionKind.INTEREST, 1, 2_000)
+        world.pass_days(2)
+    today = world.now_ms // DAY_MS
+    world.do(Define(NEW_SHARE, int(AssetKind.SECURITY), 0, ICBC, "Rights of depositors"), "csdc", "icbc")
+    rights = AnnounceAction(ICBC, bytes(16), ActionKind.RIGHTS, CASH, 1, NEW_SHARE, 1, today + 1, today + 2)
+    world.refuse("asset_is_pooled", rights, "icbc")
+    world.do(ClosePool(CSDC, BOND), "csdc")
+    if has_income:
+        world.do([notes.withdrawal(BOND, *notes.note_of(world, BOND, each), CSDC) for each in (70, 30)], "csdc")
+        world.pass_days(1)
+        assert pool(world).status == "closed"
+        world.refuse("asset_is_pooled", rights, "icbc")
+        world.do(PayPoolIncome(CSDC, BOND, action, CASH, 100, ALICE), "csdc")
+    world.do(rights, "icbc")
+
+
 # RSCoin
 
 
@@ -192,6 +217,69 @@ def test_a_seizure_over_the_deployer_takes_nothing_from_its_programs():
     assert world.free("dave", CASH) == 0
     world.do(call(program, "send", BROKER, 100), "alice")
     assert world.free("dave", CASH) == 100
+
+
+@pytest.mark.parametrize(("heir", "taken"), [(BROKER, 1_200), (ALICE, 0)], ids=["deployer", "another party"])
+def test_a_finished_program_shelters_nothing_that_it_has_left_to_its_deployer(heir, taken):
+    world = founded()
+    program = purse(world)
+    world.do(call(program, "close", heir), "alice")
+    world.do(by_authority(power=Power.CLAWBACK, party=BROKER, asset=CASH, target=DAVE, catches_later=True), *AUTHORITY)
+    world.do(Transfer(ALICE, program, CASH, 200), "alice")
+    assert (world.free("dave", CASH), world.books.holding(CASH, program).free) == (taken, 1_200 - taken)
+
+
+def test_a_party_whose_receipts_are_seized_deploys_no_program_to_receive_them():
+    world = founded()
+    order = by_authority(power=Power.CLAWBACK, party=BROKER, asset=CASH, quantity=500, target=DAVE, catches_later=True)
+    world.do(order, *AUTHORITY)
+    world.refuse("order_stops", deployment(world, PURSE), "broker")
+    world.do(Transfer(ALICE, BROKER, CASH, 500), "alice")
+    deploy(world, PURSE)
+
+
+def test_a_regulator_reaches_what_a_deployer_has_put_into_its_own_program():
+    world = founded()
+    program = deploy(world, PURSE)
+    world.do([Issue(CASH, BROKER, 500), Transfer(BROKER, program, CASH, 500)], "icbc", "broker")
+    seizure = {"power": Power.CLAWBACK, "asset": CASH, "quantity": 500, "target": DAVE}
+    assert program[:8].hex() in world.refuse("order_short", by_authority(party=BROKER, **seizure), *AUTHORITY)
+    world.do(by_authority(power=Power.FREEZE, party=BROKER, catches_later=True), *AUTHORITY)
+    world.refuse("program_reverted", call(program, "send", BOB, 500, by="broker"), "broker")
+    world.do(by_authority(account=program, **seizure), *AUTHORITY)
+    assert world.free("dave", CASH) == 500
+
+
+def test_a_debtor_moves_no_reserved_money_into_a_program_or_a_pool():
+    world = notes.pooled(with_money(founded()))
+    program = deploy(world, PURSE)
+    indebt(world, BROKER, DAVE, CASH, 500)
+    receipt, deposit = (
+        Transfer(ALICE, BROKER, CASH, 500),
+        call(program, "deposit", 500, by="broker", allowances=allow(500)),
+    )
+    assert "reserved" in world.refuse("program_reverted", [receipt, deposit], "alice", "broker")
+    outputs = [(notes.ticket("broker"), amount) for amount in (499, 1)]
+    entry = EnterPool(BROKER, CASH, 500, cheap_leg({}, outputs, notes.first_keys())[0])
+    assert "reserved" in world.refuse("insufficient_free", [receipt, entry], "alice", "broker", "icbc")
+
+
+@pytest.mark.parametrize("is_lifted", [False, True], ids=["forced transfer", "lifted restrictions"])
+def test_restricted_shares_that_version_5_has_left_in_a_program_can_reach_their_owner(is_lifted):
+    world, restriction = founded(rules_version=5), RestrictTransfers(ISSUER, SHARE, CASH)
+    program = deploy(world, functions(give_back=pay(SHARE, ALICE, 100)))
+    world.do(Transfer(ALICE, program, SHARE, 100), "alice")
+    world.do(restriction, "issuer", "csdc")
+    world.rules_version = 6
+    world.refuse("program_reverted", call(program, "give_back"), "alice")
+    if is_lifted:
+        world.do([LiftRestrictions(ISSUER, SHARE, 1), call(program, "give_back")], "issuer", "csdc", "alice")
+        world.do(restriction, "issuer", "csdc")
+    else:
+        terms = {"account": program, "asset": SHARE, "quantity": 100, "target": ALICE}
+        world.do(by_authority(power=Power.FORCED_TRANSFER, **terms), *AUTHORITY)
+    assert world.free("alice", SHARE) == 1_000
+    world.refuse("transfer_restricted", Transfer(ALICE, BOB, SHARE, 1), "alice")
 
 
 def test_a_standing_seizure_of_rules_version_5_spares_later_deposits_after_the_upgrade():

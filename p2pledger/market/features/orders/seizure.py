@@ -114,10 +114,11 @@ def seize(
     left, limits = order.quantity or EVERYTHING, limits or OrderLimits(books, place)
     # Without this, more units can be attached than a spot holds, and the negative rest cannot be stored.
     is_exact = place.has(Gate.EXPIRED_ORDERS_YIELD) or place.is_rerun
-    named = _named_spots(books, order)
+    named, skipped = _named_spots(books, order), b""
     for asset, holders in list(holdings_in(books, order, left_out)):
         require_asset(books, asset)  # It may be converting.
         accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
+        skipped = min({*holders} - {*accounts}, default=skipped)
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
@@ -144,7 +145,7 @@ def seize(
     if order.catches_later and left:
         _catch(books, place, identifier, order, left)
     elif (order.quantity and left) or not effects:
-        raise Refused(Reason.ORDER_SHORT)
+        raise Refused(Reason.ORDER_SHORT, rule=f"program {skipped[:8].hex()} is not named" if skipped else "")
     return tuple(effects)
 
 

@@ -72,7 +72,7 @@ class DeployProgramRule:
     who may     an operator, depository, venue, issuer, bank or broker
     signed by   by
     needs       an unused salt; a printable name; room in the party's quota and among its accounts; a constructor that
-                returns 1 to 24,576 bytes of code
+                returns 1 to 24,576 bytes of code; from rules version 6 on, no seizure of the party's later credits
     changes     the program, its account, and whatever the constructor does
     refuses     not_permitted, bad_program, identifier_used, program_limit, order_stops, program_reverted, out_of_gas,
                 program_fault
@@ -93,6 +93,8 @@ class DeployProgramRule:
         if (count := count_accounts(books, place, party)) >= MOST_ACCOUNTS:
             raise Refused(Reason.PROGRAM_LIMIT, f"a party has at most {MOST_ACCOUNTS} accounts")
         orders.require_room_for_account(books, place, party, count)
+        if place.has(Gate.SEGREGATED_ASSETS):  # The seizure would skip the new account.
+            orders.require_no_party_seizure(books, place, party)
 
         books.put_account(program, Account(SUSPENDED, int(AccountFlag.PROGRAM)))
         books.put(Owner, program, Owner(party, party, Tier.INVESTOR, AccountKind.OWN))

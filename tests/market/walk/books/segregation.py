@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.engine.ledger.tables import AccountFlag, Holding
+from p2pledger.engine.ledger.tables import Holding
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.pools import PoolFreeze
+from p2pledger.market.conditions.programs import ProgramRow
 from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -36,7 +38,9 @@ def segregation(block: Block, counts: Counter[str]) -> Iterator[str]:
 
 
 def _is_program(block: Block, account: bytes | None) -> bool:
-    return account is not None and bool(block.after.account(account).flags & AccountFlag.PROGRAM)
+    """Return whether a program holds its units for others. What it has left to its deployer's party is that party's."""
+    row = block.after.row(ProgramRow, ProgramRow.key(account)) if account else None
+    return row is not None and not (row.heir and holder_of(block.after, row.heir) == row.party)
 
 
 def _has_frozen_notes(block: Block, seizure: SeizeNote) -> bool:
