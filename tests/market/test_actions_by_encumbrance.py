@@ -28,18 +28,15 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Fund
 from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.obligations import PayObligation, WriteOffObligation
-from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market import test_actions_by_trade
-from tests.market.authority import by_authority
 from tests.market.encumbered import (
     ASSETS,
     BUILDERS,
     LOAN,
     MONEY,
-    REGULATORS,
     SIDES,
     UNITS,
     balances,
@@ -308,12 +305,9 @@ def test_no_operation_relies_on_old_units_while_they_convert(action):
     ]
     if action == "reverse_split":  # In a merger the debt has become one of the outturns by now.
         operations += [PayObligation(debt.owner, debt.id, SHARE, 1), WriteOffObligation(debt.other, debt.id, SHARE, 1)]
-    orders = [by_authority(power=Power.FREEZE, account=repo.owner, asset=SHARE)]
     for step in (Step.CONVERT_POSITIONS, Step.RESTATE):
         carry_out(world, terms, step)
-        attempts = [world.signed(each, *SIDES) for each in operations] + [
-            world.signed(each, *REGULATORS) for each in orders
-        ]
+        attempts = [world.signed(each, *SIDES) for each in operations]
         reasons = [receipt.reason.title for receipt in world.block(*attempts)]
         assert reasons == ["register_closed"] * len(attempts)
 

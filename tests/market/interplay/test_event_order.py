@@ -9,7 +9,7 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.holdings.due import Postponed, next_due_ms
-from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, FundAction, WithdrawAction
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.contracts import Eligible
@@ -158,14 +158,15 @@ def test_rights_that_the_issuer_has_not_funded_hold_nothing_up():
 
 
 @pytest.mark.parametrize("how", DELAYS)
-def test_a_called_bond_earns_no_later_coupon(how):
+def test_a_called_bond_earns_no_later_coupon_even_if_it_is_encumbered(how):
     world = market()
     before = cash(world, "alice")
+    world.do(Lock(ALICE, BOND, 400, BOB), "alice")
     funded(world, BOND, TODAY, ActionKind.REDEMPTION, amount=100, funding=200_000)
     funded(world, BOND, TODAY + 2, ActionKind.INTEREST, funding=10_000)
     delay(world, how, at(TODAY, 20), at(TODAY + 3, 9))
     run_to(world, at(TODAY + 5))
-    assert gains(world, before, "alice") == [100_000]
+    assert gains(world, before, "alice") == [60_000]
 
 
 @pytest.mark.parametrize("how", DELAYS)

@@ -17,6 +17,7 @@ from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import BookPhase, PhaseChange
 from p2pledger.primitives.text.rates import NO_RATE
@@ -232,6 +233,30 @@ def test_an_order_over_all_assets_waits_only_in_the_parked_one(monkeypatch, name
     assert usable(world, BOND) == 7
     faults.repair()
     assert (usable(world, BOND), usable(world, asset), world.free("dave", asset)) == (7, 0, 2 * taken)
+
+
+@pytest.mark.parametrize("name", ORDERS)
+@pytest.mark.parametrize("step", [Step.CHECK, Step.SETTLE_ELECTIONS], ids=lambda step: step.name)
+def test_an_order_after_the_deadline_leaves_an_election_standing_and_reaches_its_outturns(monkeypatch, name, step):
+    world = with_outturns(founded())
+    faults, (terms, _, taken) = Faults(monkeypatch, world), ORDERS[name]
+    conversion = faults.park(announce(world, terms_of(Kind.CONVERSION, outturn(NEW_SHARE, 2))), step)
+    world.do(Elect(ALICE, conversion.id, SHARE, 1_000), "alice")
+    run_to(world, at(TODAY + 1, 0, 10))
+    terms = terms | {"quantity": 1_000} if "quantity" in terms else terms
+    world.do(by_authority(account=ALICE, asset=SHARE, **terms), *REGULATORS)
+    faults.repair()
+    assert (usable(world, NEW_SHARE), world.free("dave" if taken else "alice", NEW_SHARE)) == (0, 2_000)
+
+
+def test_a_freeze_in_a_grace_period_holds_its_part_of_an_elections_outturns():
+    world = with_outturns(founded())
+    conversion = announce(world, terms_of(Kind.CONVERSION, outturn(NEW_SHARE, 2)))
+    world.do(Elect(ALICE, conversion.id, SHARE, 600), "alice")
+    world.wait_until(at(TODAY + 1, 9))
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=SHARE, quantity=500), *REGULATORS)
+    run_to(world, at(TODAY + 1, 11))
+    assert (world.free("alice", NEW_SHARE), usable(world, NEW_SHARE), usable(world, SHARE)) == (1_200, 1_000, 0)
 
 
 def test_a_deferred_order_can_be_lifted(monkeypatch):

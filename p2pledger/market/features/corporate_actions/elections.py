@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
@@ -21,6 +22,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
 )
+from p2pledger.market.features.orders.reorganisation import follow_election, holds_on_election
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, move, require_movable
@@ -137,9 +139,15 @@ def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> N
 
 
 def is_frozen(books: Books, place: BlockContext, terms: AnnounceReorganisation, row: Election) -> bool:
-    """Return whether a regulatory order holds any of an election's units or money."""
-    spot = election_spot(row)
-    return any(holds_on(books, place, asset, row.account, spot) for asset, _ in _deposits(terms, row))
+    """Return whether a regulatory order holds any of an election's units or money.
+
+    From rules version 6 on, an order that came after the record date follows the outturns instead, as it would have if
+    the reorganisation had been on time.
+    """
+    spot, is_ordered = election_spot(row), place.has(Gate.EVENTS_IN_DATE_ORDER)
+    held = (each for asset, _ in _deposits(terms, row) for each in holds_on(books, place, asset, row.account, spot))
+    orders = (books.row(OrderRow, each.order) for each in held)
+    return any(x and not (is_ordered and x.entered_ms >= require_action(books, terms.id).record_ms) for x in orders)
 
 
 def settle_election(books: Books, place: BlockContext, change: Change, row: Election, accepted: int) -> None:
@@ -148,6 +156,7 @@ def settle_election(books: Books, place: BlockContext, change: Change, row: Elec
     books.put(Election, Election.key(spot.reference), None)
     _withdraw_promises(books, change, row)
     purpose = Purpose(Booking(terms, accepted, 0), change.id)
+    held = holds_on_election(books, place, terms.asset, account, spot) if place.has(Gate.EVENTS_IN_DATE_ORDER) else {}
     is_sold = terms.kind is ReorganisationKind.TENDER
     for asset, target, amount, cause in (
         (terms.asset, terms.by if is_sold else None, accepted, Cause.SETTLEMENT if is_sold else Cause.REDEMPTION),
@@ -157,4 +166,6 @@ def settle_election(books: Books, place: BlockContext, change: Change, row: Elec
         if amount:
             why = Purpose(row, change.id) if cause is Cause.RETURN else purpose
             force(books, place, Movement(asset, account, spot, target, FREE_SPOT, amount, cause, 0, why))
-    pay_credits(books, place, change, Position(account, FREE_SPOT, accepted), change.credits(accepted))
+    credits = change.credits(accepted)
+    pay_credits(books, place, change, Position(account, FREE_SPOT, accepted), credits)
+    follow_election(books, place, account, held, row.units, credits)

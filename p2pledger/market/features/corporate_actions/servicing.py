@@ -200,11 +200,11 @@ def withdraw_involved(books: Books, place: BlockContext, asset: bytes, operation
             _withdraw(books, place, identifier, row, operation)
 
 
-def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int) -> None:
-    """Withdraw the action that a bond's terms have announced, unless its record date has ended."""
+def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int, *, or_any: bool = False) -> None:
+    """Withdraw the actions that a bond's terms have announced, or all, unless their record dates have ended."""
     for identifier in open_actions_of(books, asset):
         row = require_action(books, identifier)
-        if row.is_drawn and row.status is ActionStatus.ANNOUNCED:
+        if (row.is_drawn or or_any) and row.status is ActionStatus.ANNOUNCED:
             _withdraw(books, place, identifier, row, operation)
 
 
@@ -444,7 +444,7 @@ def _pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
                 return _piece(place)
         row = replace(row, status=ActionStatus.PAYING)
         if row.terms.kind is ActionKind.REDEMPTION:  # Encumbered units outlive a call, but earn nothing after it.
-            withdraw_drawn(books, place, row.terms.asset, 0)
+            withdraw_drawn(books, place, row.terms.asset, 0, or_any=place.has(Gate.EVENTS_IN_DATE_ORDER))
     if row.status is not ActionStatus.PAYING:
         return 1
     if row.terms.kind is ActionKind.REDEMPTION:

@@ -112,9 +112,10 @@ def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
 def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
     """(asset, units, haircut) of what an account has pledged, the money first."""
     spot, haircuts = market.cover_spot, haircuts_of(books, market)
-    for asset in converting_assets(books):
+    for asset in (each for each in converting_assets(books) if each in haircuts):
+        outturns = (key[17:33] for key, _ in books.rows(CoverOutturn, CoverOutturn.prefix(market.id)))
         # A conversion of rules version 5 has no scope, and holds up all members.
-        if asset in haircuts and (amount_in(books, asset, account, spot) or not scope_of(books, asset)):
+        if not scope_of(books, asset) or any(amount_in(books, each, account, spot) for each in (asset, *outturns)):
             require_asset(books, asset)
     listed = haircuts.items()
     return [(asset, units, haircut) for asset, haircut in listed if (units := amount_in(books, asset, account, spot))]

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, change_over, over_key
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.segregation import is_segregated
+from p2pledger.market.features.orders.seizure import holdings_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
@@ -46,10 +47,16 @@ def take_parts(
             change_over(books, place, identifier, subject, asset, replace(row, holds=0, base=EVERYTHING, all_hold=0))
     if not deferred.asset:
         return [order]
+    wanted = Counter[bytes]()
+    if order.quantity:
+        wanted = outturn_since(books, order.asset, order.quantity, deferred.units_ms)
+        accounts = (account for _, found in holdings_in(books, order) for account in found)
+        held[order.asset] = sum(books.holding(order.asset, account).total for account in accounts)
+    # If the usual outturns fall short, it reaches the others too: cash for fractions, and those of elections.
+    reaches_all = not order.quantity or any(held[asset] < amount for asset, amount in wanted.items())
     parts = []
-    wanted = outturn_since(books, order.asset, order.quantity, deferred.units_ms) if order.quantity else held
-    for asset, amount in wanted.items():
-        catches_later = order.catches_later and bool(order.asset) and (order.quantity > 0 or amount >= EVERYTHING)
+    for asset, amount in ({**held, **wanted} if reaches_all else wanted).items():
+        catches_later = order.catches_later and bool(order.asset) and (asset in wanted or amount >= EVERYTHING)
         if quantity := amount if catches_later else min(amount, held[asset]):
             quantity = quantity if quantity < EVERYTHING else 0
             parts.append(replace(order, asset=asset, quantity=quantity, catches_later=catches_later))

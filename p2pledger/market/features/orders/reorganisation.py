@@ -19,13 +19,14 @@ each position (``follow_position``). The rows of the asset itself are restated a
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from math import ceil
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table
+from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
     Attachment,
@@ -40,7 +41,7 @@ from p2pledger.market.conditions.parties import accounts_of
 from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.orders.deferral import DeferredOrder
-from p2pledger.market.holdings.buckets import Bucket, Spot
+from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
@@ -160,12 +161,37 @@ def _follow_hold(
             wide = replace(_over(books, subject, credit.asset, identifier), all_hold=EVERYTHING)
             change_over(books, place, identifier, subject, credit.asset, wide)
             continue
-        row = _over(books, account, credit.asset, identifier)
-        if row.holds:
-            holds, base = _added(row.holds if row.base else 0, amount), _added(row.base, amount)
-        else:
-            holds, base = amount, books.holding(credit.asset, account).total
-        change_over(books, place, identifier, account, credit.asset, replace(row, holds=holds, base=base))
+        _hold_more(books, place, identifier, account, credit.asset, amount)
+
+
+def _hold_more(books: Books, place: BlockContext, identifier: bytes, account: bytes, asset: bytes, amount: int) -> None:
+    row = _over(books, account, asset, identifier)
+    if row.holds:
+        holds, base = _added(row.holds if row.base else 0, amount), _added(row.base, amount)
+    else:
+        holds, base = amount, books.holding(asset, account).total
+    change_over(books, place, identifier, account, asset, replace(row, holds=holds, base=base))
+
+
+def holds_on_election(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> dict[bytes, int]:
+    """Return the elected units that each order over their asset holds. These orders came after the deadline."""
+    if not (orders := _orders_naming(books, place, asset, account)):
+        return {}
+    held = {each.order: each.amount for each in holds_on(books, place, asset, account, spot)}
+    for identifier, _, order, _ in orders:
+        if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None and spot.bucket in order.buckets:
+            held[identifier] = amount_in(books, asset, account, spot)
+    return {identifier: held[identifier] for identifier, *_ in orders if identifier in held}
+
+
+def follow_election(
+    books: Books, place: BlockContext, account: bytes, held: Mapping[bytes, int], units: int, credits: Sequence[Credit]
+) -> None:
+    """Extend ``holds_on_election`` to the credits that an election of so many units has just received."""
+    for identifier, part in held.items():
+        for credit in credits[1:]:
+            if amount := _share(credit.amount, part, units):
+                _hold_more(books, place, identifier, account, credit.asset, amount)
 
 
 def _follow_attachments(
