@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market import agenda
 from p2pledger.market.catalogue import check_invariants
@@ -181,3 +182,20 @@ def test_both_cores_list_a_swap_under_each_security_once():
     assert check_invariants(world.version) == []
     world.do(WithdrawOffer(swap.id, ALICE), "alice")
     assert check_invariants(world.version) == []
+
+
+def test_a_node_from_a_snapshot_indexes_and_splits_as_one_that_never_stopped(monkeypatch):
+    monkeypatch.setattr(maintenance, "BATCH", 4)
+    world = founded(rules_version=5, due_per_block=8)
+    trades, _ = with_business(world, 12)
+    terms = announce(world, MANDATORY["split"])
+    carry_out(world, terms, Step.CHECK)
+    world.rules_version = 6
+    restored, had_indexes = copy(world), set()
+    while require_reorganisation(world.books, terms.id).step is not Step.ENDED:
+        had_indexes.add(has_asset_indexes(world))
+        restored.version = import_chunks(export_chunks(restored.version), root=world.version.root())
+        for each in (world, restored):
+            each.wait_until(each.now_ms + 1)
+    assert (had_indexes, restored.version.root()) == ({False, True}, world.version.root())
+    assert_split_once(restored, trades)
