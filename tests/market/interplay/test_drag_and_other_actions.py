@@ -27,7 +27,7 @@ from tests.market.restrictions.company import (
     unrestricted,
 )
 from tests.market.restrictions.test_founder import take_over
-from tests.market.trading import TODAY, salt
+from tests.market.trading import TODAY, at, salt
 
 SPLIT = terms_of(Kind.SPLIT, outturn(SHARE, 2))
 TENDER = terms_of(Kind.TENDER, outturn(CASH, 1))
@@ -83,6 +83,20 @@ def test_the_shares_that_a_withdrawn_action_had_set_aside_are_paid_for(name, out
     assert (shares(world), gains(world)) == ((0, 0, 0, 1_050, 0), (6_000, 3_000, 1_000, -10_500, 500))
     assert (list(world.books.rows(Encumbrance)), check_invariants(world.version)) == ([], [])
     world.do([Issue(SHARE, ALICE, 1), Issue(BOND, ALICE, 1)], "issuer")  # Both registers are open.
+
+
+def test_a_register_that_waited_for_a_distribution_of_the_share_reopens_if_the_drag_lapses():
+    world = unrestricted()
+    rights = AnnounceAction(ISSUER, salt(), ActionKind.RIGHTS, BOND, 1_000, SHARE, 1, TODAY + 5, TODAY + 6)
+    coupon = AnnounceAction(ISSUER, salt(), ActionKind.INTEREST, BOND, 1, CASH, 1, TODAY + 6, TODAY + 7)
+    world.do([rights, coupon], "issuer", "csdc")
+    bid = agreed(restricted(world))
+    quarantine(world)
+    world.wait_until(at(TODAY + 9))
+    assert "quarantine" in take_over(world, bid).lapsed
+    world.pass_days(1)
+    assert (status(world, rights), status(world, coupon)) == (ActionStatus.RECORDED, ActionStatus.RECORDED)
+    world.do(Issue(BOND, ALICE, 1), "issuer")
 
 
 def test_a_split_that_does_not_come_later_refuses_the_deciding_consent():

@@ -226,8 +226,14 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
     asset = reference[:16]
     row = books.row(BondRow, BondRow.key(asset))
     assert row is not None, "a bond is due that has no terms"
-    if require_asset(books, asset).flags & AssetFlag.MATURED:  # It was called before its time.
-        _wake(books, place, row, 0)
+    as_of = replace(place, time_ms=row.next_ms) if is_late else place
+    is_called = is_matured = bool(require_asset(books, asset).flags & AssetFlag.MATURED)
+    calls = (each for each in _open_actions(books, asset) if each.terms.kind is ActionKind.REDEMPTION)
+    if place.has(Gate.EVENTS_IN_DATE_ORDER) and (call := next(calls, None)) is not None:
+        # Either the call or this task may be late. A merger may also have ended the bond before its call.
+        is_called = call.record_ms <= as_of.time_ms or (is_matured and call.status is ActionStatus.ANNOUNCED)
+    if is_called:
+        _wake(books, place, row, 0 if is_matured else place.time_ms + RETRY_MS)  # A parked call can be withdrawn.
         return 1
     if not servicing.has_room(books, asset):
         _wake(books, place, row, place.time_ms + RETRY_MS)
@@ -237,7 +243,7 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
         state = State.decode(row.state)
         contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
         row = replace(row, progress=recorded_progress(contract, state))
-        _go_on(books, replace(place, time_ms=row.next_ms) if is_late else place, replace(row, untold=""), contract)
+        _go_on(books, as_of, replace(row, untold=""), contract)
     except FAULTS as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":

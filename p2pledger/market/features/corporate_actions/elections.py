@@ -168,4 +168,4 @@ def settle_election(books: Books, place: BlockContext, change: Change, row: Elec
             force(books, place, Movement(asset, account, spot, target, FREE_SPOT, amount, cause, 0, why))
     credits = change.credits(accepted)
     pay_credits(books, place, change, Position(account, FREE_SPOT, accepted), credits)
-    follow_election(books, place, account, held, row.units, credits)
+    follow_election(books, place, account, held, row.units, accepted, credits)

@@ -127,6 +127,8 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -
     if place.has(Gate.EVENTS_IN_DATE_ORDER):
         if not is_held(books, identifier, row):
             _take_effect(books, place, identifier, row)
+            if row.terms.kind is ActionKind.RIGHTS:  # It may have waited for an event of the rights (``is_held``).
+                release(books, place, asset)
         update_closure(books, place, asset)
         return cost + is_reorganisation
     if closed_before(books, [asset], U64_MAX if is_reorganisation else row.record_ms):

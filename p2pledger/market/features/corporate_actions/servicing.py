@@ -188,7 +188,7 @@ def _withdraw(books: Books, place: BlockContext, identifier: bytes, row: ActionR
     else:
         _end(books, place, identifier, row, ActionStatus.WITHDRAWN, operation)
     if row.record_ms <= place.time_ms and place.has(Gate.EVENTS_IN_DATE_ORDER):
-        for asset in securities_in(books, identifier, row):
+        for asset in filter(None, dict.fromkeys([*securities_in(books, identifier, row), paid_security(row)])):
             release(books, place, asset)
 
 

@@ -84,6 +84,10 @@ def _standing(books: Books, place: BlockContext, identifier: bytes) -> OrderRow 
     return order if order is not None and order.stands_at(place.time_ms) else None
 
 
+def _deferred(books: Books, identifier: bytes) -> OrderRow | None:
+    return books.row(OrderRow, identifier) if books.row(DeferredOrder, DeferredOrder.key(identifier)) else None
+
+
 def _is_claim(over: OrderOver) -> bool:
     """Return whether a row holds a fixed quantity, whenever the units arrive."""
     return 0 < over.all_hold < EVERYTHING or (0 < over.holds < EVERYTHING and over.base == EVERYTHING)
@@ -147,7 +151,7 @@ def _follow_hold(
         return
     key, new = Restated.key(subject, identifier, scope_of(books, credits[0].asset)), credits[0].amount
     done = books.row(Restated, key) or Restated()
-    holds_proceeds = order.takes and books.row(DeferredOrder, DeferredOrder.key(identifier)) is None
+    holds_proceeds = order.takes and _deferred(books, identifier) is None
     is_reached = spot.bucket in ((Bucket.FREE,) if holds_proceeds else order.buckets)
     held = min(units, quantity - done.old_held) if is_reached else 0
     based = min(units, over.base - done.old_base)
@@ -179,18 +183,32 @@ def holds_on_election(books: Books, place: BlockContext, asset: bytes, account: 
         return {}
     held = {each.order: each.amount for each in holds_on(books, place, asset, account, spot)}
     for identifier, _, order, _ in orders:
-        if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None and spot.bucket in order.buckets:
+        if _deferred(books, identifier) is not None and spot.bucket in order.buckets:
             held[identifier] = amount_in(books, asset, account, spot)
     return {identifier: held[identifier] for identifier, *_ in orders if identifier in held}
 
 
 def follow_election(
-    books: Books, place: BlockContext, account: bytes, held: Mapping[bytes, int], units: int, credits: Sequence[Credit]
+    books: Books,
+    place: BlockContext,
+    account: bytes,
+    held: Mapping[bytes, int],
+    units: int,
+    accepted: int,
+    credits: Sequence[Credit],
 ) -> None:
-    """Extend ``holds_on_election`` to the credits that an election of so many units has just received."""
+    """Extend ``holds_on_election`` to the credits that an election of so many units has just received.
+
+    A deferred order with a quantity reaches only as many accepted units as its subject's other units fall short.
+    """
     for identifier, part in held.items():
-        for credit in credits[1:]:
-            if amount := _share(credit.amount, part, units):
+        whole = units
+        if (order := _deferred(books, identifier)) is not None and order.quantity:
+            accounts = (order.account,) if order.account else accounts_of(books, order.party)
+            others = sum(books.holding(credits[0].asset, each).total for each in accounts)
+            part, whole = min(accepted, order.quantity - others), accepted
+        for credit in credits[1:] if part > 0 else ():
+            if amount := _share(credit.amount, part, whole):
                 _hold_more(books, place, identifier, account, credit.asset, amount)
 
 
@@ -246,6 +264,8 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset or not (over.all_hold == EVERYTHING or over.holds == over.base == EVERYTHING):
         return
+    if (order := _deferred(books, identifier)) is not None and (order.quantity or not order.catches_later):
+        return  # Its row is unlimited only while it waits.
     for asset in _securities(books, change):
         accounts = accounts_of(books, subject) if over.all_hold else (subject,)
         if not any(books.holding(asset, account).total for account in accounts):
