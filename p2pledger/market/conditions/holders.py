@@ -17,7 +17,8 @@ promised units and prospective holders count toward the limits for everyone else
 further validation; any other outcome withdraws it.
 
 Nobody chooses the *outturns* of a reorganisation. They reach every holder whatever their holder rules, and from rules
-version 6 on also every party that had a claim on the old units (``Movement.is_outturn``).
+version 6 on also every party that had a claim on the old units (``Movement.is_outturn``). The limit on a holder's
+share still applies if the old units were merely promised, because anybody can promise any number of them.
 
 From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
 
@@ -50,6 +51,7 @@ from p2pledger.market.holdings.flags import set_account_flag, set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import pooled_asset
 from p2pledger.primitives.market.governance import PortHolding
 from p2pledger.primitives.market.instruments import PARTS_PER_MILLION
@@ -228,16 +230,21 @@ def judge(
     giver: bytes | None = None,
     *,
     is_outturn: bool = False,
+    is_unbacked: bool = False,
 ) -> None:
     """Whether a holder may come to hold more of an asset: ``ineligible`` or ``holder_limit``, naming the condition.
 
     ``giver`` is the holder from whom it comes (who may cease to be one by that), None where units come into being or
-    into the register. The issuer of the asset always may, and so may who gives to itself or is owed an outturn.
+    into the register. The issuer of the asset always may, and so may who gives to itself or is owed an outturn. An
+    outturn that ``is_unbacked`` by old units must still keep to the limit on a holder's share.
     """
     rules = books.row(HolderRules, asset)
-    if rules is None or giver == holder or (is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)):
+    if rules is None or giver == holder:
         return
-    claims.judge(books, place, asset, holder)
+    if is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        rules = replace(rules, most_holders=0, most_share_ppm=rules.most_share_ppm if is_unbacked else 0)
+    else:
+        claims.judge(books, place, asset, holder)
     if holder_of(books, require_asset(books, asset).issuer) == holder:
         return
     if (rules.most_holders or rules.most_share_ppm) and require_asset(books, asset).flags & AssetFlag.COUNTING.value:
@@ -257,6 +264,15 @@ def judge(
         share = present.amount + present.promised + amount
         if share * PARTS_PER_MILLION > rules.most_share_ppm * whole:
             raise Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, f"{rules.most_share_ppm} ppm"))
+
+
+def judge_receipt(books: Books, place: BlockContext, movement: Movement) -> None:
+    """Apply ``judge`` to the receiver of a movement."""
+    assert movement.target is not None, "what enters has a target"
+    giver = None if movement.source is None else holder_of(books, movement.source)
+    receipt = movement.asset, holder_of(books, movement.target), movement.amount, giver
+    is_unbacked = not movement.is_backed and movement.source_spot.bucket in (Bucket.FREE, Bucket.SETTLING)
+    judge(books, place, *receipt, is_outturn=movement.is_outturn, is_unbacked=is_unbacked)
 
 
 def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
@@ -307,9 +323,7 @@ class HolderGuard:
             return  # The customer is the holder before and after.
         if pooled_asset(movement.target):
             return  # The pool's keeper validates the owners of its notes.
-        giver = None if movement.source is None else holder_of(books, movement.source)
-        holder = holder_of(books, movement.target)
-        judge(books, place, movement.asset, holder, movement.amount, giver, is_outturn=movement.is_outturn)
+        judge_receipt(books, place, movement)
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> None:
         asset, source, target, amount = movement.asset, movement.source, movement.target, movement.amount

@@ -331,10 +331,11 @@ def outturn_since(
     until_ms: int = U64_MAX,
     *,
     round_calls: Callable[[Fraction], int] | None = None,
+    convert: Callable[[Change, int], dict[bytes, int]] = Change.outturn,
 ) -> Counter[bytes]:
     """Return what a claim to so many units at a past time has become, by asset.
 
-    ``round_calls`` rounds its share of each partial call; by default to the nearest unit.
+    ``round_calls`` rounds its share of each partial call; by default ``convert`` gives each step's outturns.
     """
     amounts, waiting = Counter[bytes](), {(time_ms, asset): units}
     while waiting:
@@ -347,8 +348,8 @@ def outturn_since(
             amounts[asset] += units
             continue
         change = Change(books, found[1].terms, found[1].circulating)
-        called = None if round_calls is None else round_calls(units * change.called)
-        for each, amount in change.outturn(units, called).items():
+        outturn = change.outturn(units, round_calls(units * change.called)) if round_calls else convert(change, units)
+        for each, amount in outturn.items():
             waiting[record_ms, each] = waiting.get((record_ms, each), 0) + amount
     return amounts
 

@@ -8,23 +8,28 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import partial
 from math import ceil
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag, register_of
+from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
+from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.reorganisations import Change, outturn_since, timed_changes
+from p2pledger.market.conditions.reorganisations import Change, outturn_since
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
@@ -101,35 +106,45 @@ class Valuation:
         return min(most, ceil(amount / price)) if price else most
 
 
-def compensation(books: Books, place: BlockContext, change: Change, units: int) -> dict[bytes, int]:
-    """Return what a party owes for subscription rights that lapse while it owes them; nothing for any other change.
+def owed_for(
+    books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, publishers: tuple[bytes, ...] = ()
+) -> dict[bytes, int]:
+    """Return what replaces a debt of so many units that were at the debtor's disposal.
 
-    It could sell or exercise them, and its creditor could not. They count at their depository's last price, in the
-    money of the subscription.
+    The debtor could sell or exercise rights before they lapse, and its creditor could not. So it owes their value, for
+    which the parties may have agreed on ``publishers``. If the exercise is free it owes the first option, provided that
+    the creditor could have elected that.
     """
     terms = change.terms
-    if not terms.price or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-        return {}
-    register = books.register(register_of(terms.asset))
-    assert register is not None, "the state is broken: an asset without a register"
-    told = Published(books=books, publishers=(register.depository,), greatest_age=_LAPSE_PRICE_DAYS)
+    if terms.kind is not ReorganisationKind.EXERCISE or terms.default or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return change.outturn(units)
+    exercise = Change(books, terms, change.circulating, 1)
+    if terms.price:
+        value = int(units * _price_of_right(books, exercise, publishers))
+        return {terms.money: value} if value else {}
     try:
-        value = Valuation(books, told, terms.money, terms.record_day, is_historic=True).worth(terms.asset, units)
-    except InvalidInput:
+        for asset in exercise.others:
+            claims.judge(books, place, asset, holder_of(books, creditor))
+    except Refused:
         return {}
-    return {terms.money: value} if value else {}
+    return exercise.outturn(units)
 
 
-def owed_for(books: Books, place: BlockContext, change: Change, units: int) -> dict[bytes, int]:
-    """Return what replaces a debt of so many units that were at the debtor's disposal."""
-    return change.outturn(units) or compensation(books, place, change, units)
+def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...]) -> Fraction:
+    """Return its last price in the money of the subscription, or else what its exercise gains; 0 if unknown."""
+    terms, [share] = exercise.terms, exercise.parts
+    for asset, ratio, cost in ((terms.asset, Fraction(1), Fraction(0)), (share.asset, share.ratio, exercise.price)):
+        register = books.register(register_of(asset))
+        assert register is not None, "the state is broken: an asset without a register"
+        told = Published(books=books, publishers=(register.depository, *publishers), greatest_age=_LAPSE_PRICE_DAYS)
+        with suppress(InvalidInput):
+            price = Valuation(books, told, terms.money, terms.record_day, is_historic=True).price(asset)
+            return ratio * max(price - cost, Fraction(0))
+    return Fraction(0)
 
 
-def owed_since(books: Books, place: BlockContext, asset: bytes, units: int, time_ms: int) -> Counter[bytes]:
+def owed_since(
+    books: Books, place: BlockContext, asset: bytes, units: int, time_ms: int, creditor: bytes
+) -> Counter[bytes]:
     """Return what such a debt of a past time has become, by asset."""
-    owed = outturn_since(books, asset, units, time_ms)
-    for record_ms, change in timed_changes(books, asset, time_ms):
-        if change.terms.price:
-            lapsed = outturn_since(books, asset, units, time_ms, record_ms - 1)[asset]
-            owed.update(compensation(books, place, change, lapsed))
-    return owed
+    return outturn_since(books, asset, units, time_ms, convert=partial(owed_for, books, place, creditor=creditor))

@@ -75,6 +75,7 @@ class Movement:
     ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
     ``is_owed``: the ledger performs a repo or a contract, or collects a debt.
     ``is_outturn``: it delivers what has replaced the units of an earlier claim (``conditions/holders.py``).
+    ``is_backed``: that claim stems from units which had really changed hands, such as a repo's collateral.
     """
 
     asset: bytes
@@ -88,6 +89,7 @@ class Movement:
     purpose: Purpose | None = field(default=None, compare=False, repr=False)
     is_owed: bool = field(default=False, compare=False, repr=False)
     is_outturn: bool = field(default=False, compare=False, repr=False)
+    is_backed: bool = field(default=False, compare=False, repr=False)
 
     @property
     def spot(self) -> Spot:

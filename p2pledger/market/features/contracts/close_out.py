@@ -63,7 +63,9 @@ def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
     return start != state.time or not row.owed or row.is_continued
 
 
-def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int, rate_day: int) -> Counter[bytes]:
+def _outstanding(
+    books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int, rate_day: int
+) -> Counter[bytes]:
     """The amounts that are owed but not yet due, signed for the side ``by``."""
     state, exact = State.decode(row.state), Counter[str]()
     if state.time < (contract.terms.purchaseDate or 0):
@@ -86,7 +88,7 @@ def _outstanding(books: Books, row: ContractRow, contract: Contract, today: int,
             size = times(size, contract.observed.value(f"{currency}/{paid_in}", rate_day * DAY, "settlementCurrency"))
         if size:
             found[asset_id(paid_in)] += size // unit_of(books, asset_id(paid_in)) * (1 if amount > 0 else -1)
-    return row.in_present_units(books, found)
+    return row.in_present_units(books, place, found)
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
@@ -116,7 +118,9 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
     return state
 
 
-def value_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int) -> int:
+def value_of(
+    books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, today: int
+) -> int:
     """Return the value of a margined contract to its side ``by``, in smallest units of the margin's money.
 
     A mark includes late payments. If only a last payment in that money is left, it is the value, whatever the mark.
@@ -129,7 +133,7 @@ def value_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Cont
     if margin.mark:
         value = contract.observed.value(margin.mark, today * DAY, "mark")
         return abs(value) // unit_of(books, margin.money) * (1 if value > 0 else -1)
-    return _outstanding(books, row, contract, today, today)[margin.money] + late[margin.money]
+    return _outstanding(books, place, row, contract, today, today)[margin.money] + late[margin.money]
 
 
 def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes) -> str:
@@ -140,7 +144,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     """
     identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(place.time_ms)
     mark, margin = books.mark(), books.row(MarginRow, MarginRow.key(identifier))
-    balance, is_forfeit = _balance(books, row, contract, margin, defaulter, today)
+    balance, is_forfeit = _balance(books, place, row, contract, margin, defaulter, today)
     balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
     taken, debts = Counter[tuple[bytes, bytes]](), Counter[tuple[bytes, bytes]]()
@@ -184,15 +188,21 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
 
 
 def _balance(
-    books: Books, row: ContractRow, contract: Contract, margin: MarginRow | None, defaulter: bytes, today: int
+    books: Books,
+    place: BlockContext,
+    row: ContractRow,
+    contract: Contract,
+    margin: MarginRow | None,
+    defaulter: bytes,
+    today: int,
 ) -> tuple[Mapping[bytes, int], bool]:
     """The balance by asset, signed for the side ``by``, and whether it is a claim to collateral only."""
     if margin is not None:
-        return {margin.terms.money: value_of(books, row, margin.terms, contract, today)}, False
+        return {margin.terms.money: value_of(books, place, row, margin.terms, contract, today)}, False
     state, balance = State.decode(row.state), row.owed_to_by()
     if not _has_begun(row, contract, state):
         return {}, False
-    outstanding = _outstanding(books, row, contract, today, state.time // DAY)
+    outstanding = _outstanding(books, place, row, contract, today, state.time // DAY)
     if len({each.payer for each in row.owed}) < 2 or _loans_of(contract, state):
         balance.update(outstanding)
         return balance, False

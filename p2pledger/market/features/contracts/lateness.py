@@ -15,7 +15,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions import holders
-from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.moments import day_of
 from p2pledger.market.contracts.terms import Terms
@@ -103,14 +102,11 @@ def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
 
 def is_at_fault(books: Books, place: BlockContext, movement: Movement, refusal: Refused) -> bool:
     """Return whether the payer's shortage is the only obstacle to a refused movement."""
-    asset, payer, payee = movement.asset, movement.source, movement.target
-    assert payer is not None, "a payment has a payer"
-    assert payee is not None, "a payment has a payee"
+    asset = movement.asset
     if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return is_short(books, asset, refusal)
-    giver, holder = holder_of(books, payer), holder_of(books, payee)
     try:
-        holders.judge(books, place, asset, holder, movement.amount, giver, is_outturn=movement.is_outturn)
+        holders.judge_receipt(books, place, movement)
     except Refused:
         return False
     return refusal.reason in _SHORT and not is_blocked(books, asset)

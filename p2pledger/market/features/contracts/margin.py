@@ -135,7 +135,10 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
         return
     valuation = Valuation(books, contract.observed, terms.money, today, margin.received)
     keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
-    exposure = (value_of if keeps_debts else exposure_of)(books, row, terms, contract, today)
+    if keeps_debts:
+        exposure = value_of(books, place, row, terms, contract, today)
+    else:
+        exposure = exposure_of(books, row, terms, contract, today)
     debtor = row.terms.other if exposure > 0 else row.terms.by
     _give_back(books, place, terms, row.other(debtor), U64_MAX)
     missing = max(0, abs(exposure) - terms.threshold) - _cover(valuation, margin, debtor)

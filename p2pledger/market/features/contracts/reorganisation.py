@@ -54,7 +54,7 @@ def _follow(books: Books, place: BlockContext, change: Change, key: bytes, row: 
         row = replace(row, basis_ms=min(row.basis_ms or basis_ms, basis_ms))
     owed: Counter[bytes] = row.owed_to_by()
     if units := owed.pop(change.asset, 0):
-        outturn = owed_for(books, place, change, abs(units))
+        outturn = owed_for(books, place, change, abs(units), row.terms.by if units > 0 else row.terms.other)
         owed.update({asset: each if units > 0 else -each for asset, each in outturn.items()})
         row = row.owing(place, owed)
     books.put(ContractRow, key, row)

@@ -85,7 +85,9 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             # A currency of account that is no asset of the ledger has no register, and counts in whole units.
             asset = asset_id(currency) if "@" in currency else currency.encode()[:12].ljust(12, b"\0")
             amount = abs(state.notional) * 10 ** read.decimals(asset) // ONE
-            lent = row.in_present_units(read.books, {asset: amount}) if read.books.asset(asset) else {asset: amount}
+            lent = {asset: amount}
+            if read.books.asset(asset):
+                lent = row.in_present_units(read.books, read.place, lent)
             yield from (Receivable(lender, row.other(lender), each, "loans", units) for each, units in lent.items())
 
 
@@ -144,7 +146,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         sign = direction(accounts, row.terms.by, row.terms.other)
         for asset, event in payments:
             amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
-            for each, units in row.in_present_units(books, {asset: amount}).items():
+            for each, units in row.in_present_units(books, read.place, {asset: amount}).items():
                 yield CashFlow(each, event.time // DAY, sign * units, "contract")
         margin = books.row(MarginRow, MarginRow.key(identifier))
         calls = [(each.payer, each.asset, each.total) for each in margin.call] if margin else []

@@ -35,7 +35,7 @@ from p2pledger.market.features.contracts.terms import (
     require_runs,
     running,
 )
-from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
+from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
@@ -145,12 +145,12 @@ class SecureContractRule:
         if len(pledged | {(account, asset)}) > _MOST_PLEDGES:
             raise _refused(f"more than {_MOST_PLEDGES} assets are pledged")
         # Who is secured may get it by himself one day, so he has to be somebody who may hold it.
-        holders.judge(
-            books, place, asset, holder_of(books, row.other(account)), amount, giver=holder_of(books, account)
-        )
-        spot = Spot(Bucket.PLEDGED, identifier)
+        spot, key, judged = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
+        if (books.row(Pledged, key) or Pledged()).is_outturn:  # It ends that exemption, so the outturns must pass too.
+            judged += amount_in(books, asset, account, spot)
+        holders.judge(books, place, asset, holder_of(books, row.other(account)), judged, holder_of(books, account))
         move(books, place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, operation.code))
-        books.put(Pledged, Pledged.key(identifier, account, asset), Pledged())
+        books.put(Pledged, key, Pledged())
 
 
 class ReleaseCollateralRule:

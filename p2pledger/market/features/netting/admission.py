@@ -234,9 +234,8 @@ def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
                 )
                 # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
                 # it.
-                holders.judge(
-                    books, place, leg.asset, holder, leg.amount, b"\xff" * 32, is_outturn=leg.asset in outturns
-                )
+                receipt = leg.asset, holder, leg.amount, b"\xff" * 32
+                holders.judge(books, place, *receipt, is_outturn=leg.asset in outturns, is_unbacked=True)
             except Refused:
                 withdraw_promises(books, legs[:index])
                 return False

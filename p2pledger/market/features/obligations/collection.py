@@ -64,7 +64,8 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
         reserve(books, source, row.asset, -amount)
     route, purpose = (source, spot, row.creditor, FREE_SPOT), Purpose(row, identifier)
     terms = row.asset, *route, amount, Cause.OWNER, operation, purpose
-    payment = Movement(*terms, is_owed=not operation, is_outturn=row.is_outturn)
+    is_backed = row.cause is not DebtCause.CONTRACT
+    payment = Movement(*terms, is_owed=not operation, is_outturn=row.is_outturn, is_backed=is_backed)
     if row.cause is DebtCause.HELD:  # Being paid in must not take it past a freeze of all holders.
         require_movable(books, place, payment, has_prior_right=True)
     move(books, place, payment)

@@ -14,20 +14,23 @@ from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import Obligation, claim_income, owe, set_amount
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
 def _keep_retained(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
     """Let retained collateral secure the new debts too, before the old one ends."""
     if change.asset in row.secures:
-        books.put(Obligation, key, replace(row, secures=tuple(dict.fromkeys((*row.secures, *change.others)))))
+        assets = *row.secures, *change.others, *owed_for(books, place, change, U64_MAX, row.debtor)
+        books.put(Obligation, key, replace(row, secures=tuple(dict.fromkeys(assets))))
 
 
 def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
     if row.asset != change.asset:
         return
     identifier = key[1:33]
-    row, outturn = claim_income(books, place, identifier, row), owed_for(books, place, change, row.amount)
+    row = claim_income(books, place, identifier, row)
+    outturn = owed_for(books, place, change, row.amount, row.creditor)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
     for asset, amount in outturn.items():
         terms = row.cause, row.reference, row.customer

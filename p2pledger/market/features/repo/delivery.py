@@ -112,7 +112,7 @@ class Delivery:
                     left[asset, giver] += amount
                     left[asset, taker] -= amount
                     terms = asset, giver, FREE_SPOT, taker, FREE_SPOT, amount, Cause.OWNER, code, purpose
-                    yield Movement(*terms, is_owed=not code, is_outturn=asset in outturns)
+                    yield Movement(*terms, is_owed=not code, is_outturn=asset in outturns, is_backed=True)
         for (asset, account, reference), amount in pledged:
             if amount > 0:
                 spot = Spot(Bucket.PLEDGED, reference)

@@ -14,7 +14,9 @@ from p2pledger.engine.ledger.rule import (
     Rule,
     require_room,
 )
-from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions import holders, permissions
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.features.repo.checks import (
     require,
     require_covered,
@@ -38,6 +40,7 @@ from p2pledger.market.features.repo.rows import (
     require_repo,
     unused_id,
 )
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
@@ -366,6 +369,9 @@ class NovateRepoRule:
             for asset in half.collateral:
                 if asset not in received and (asset == half.asset or asset != terms.money):
                     require_eligible(books, place, terms, half.seller, asset, 0)
+                elif place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):  # No guard checks an outturn when it is delivered.
+                    require_unrestricted(books, asset, "collateral")
+                    holders.judge(books, place, asset, holder_of(books, operation.ccp), 0, holder_of(books, row.seller))
             for side in (half.seller, half.buyer):
                 require_unordered_side(books, place, terms, side)
             put_repo(books, place, half)

@@ -2,7 +2,8 @@
 
 A pledge covers what its spot has received. Under a transfer of title, and before the start, the equivalent securities
 are the outturns of the repo's own units, whoever holds them now. A repo that has not started is cancelled if nothing
-replaces its collateral. A buyer owes the value of rights that lapse while it has the title, or owes them as income.
+replaces its collateral, or if an outturn limits a holder's share. A buyer owes the value of rights that lapse while it
+has the title, or owes them as income.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
@@ -26,6 +28,7 @@ from p2pledger.market.features.repo.rows import (
     put_debt,
     put_repo,
     repos_under,
+    require_agreement,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.primitives.chain.versions import Gate
@@ -74,13 +77,29 @@ def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> 
     return replace(row, noted_ms=recorded_until_ms(books, place, assets), is_replaced=is_replaced)
 
 
+def _owed(
+    books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, agreement: bytes
+) -> dict[bytes, int]:
+    """The agreement's publishers can price lapsing rights if they quote in the currency of the subscription."""
+    terms = require_agreement(books, agreement).terms
+    publishers = terms.publishers if terms.money[:12] == change.terms.money[:12] else ()
+    return owed_for(books, place, change, units, creditor, publishers)
+
+
+def _has_limited_outturn(books: Books, place: BlockContext, change: Change) -> bool:
+    """Collateral passes the limit on a holder's share, which units that are merely promised must not."""
+    rules = (books.row(HolderRules, asset) for asset in change.others)
+    return place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and any(each and each.most_share_ppm for each in rules)
+
+
 def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow) -> RepoRow:
     old, others = row.collateral[change.asset], row.collateral | {change.asset: 0}
-    outturn = owed_for(books, place, change, old) if row.is_running else change.outturn(old)
+    outturn = _owed(books, place, change, old, row.seller, row.agreement) if row.is_running else change.outturn(old)
     fitting = {asset: min(units, U64_MAX - others.get(asset, 0)) for asset, units in outturn.items()}
     after = row.exchanging(change.asset, fitting)
     if not row.is_running:
-        return after if after.units and fitting == outturn else replace(row, status=RepoStatus.CANCELLED)
+        is_sound = after.units and fitting == outturn and not _has_limited_outturn(books, place, change)
+        return after if is_sound else replace(row, status=RepoStatus.CANCELLED)
     for asset, units in outturn.items():  # No account holds more, so the rest is owed at once.
         owe(books, place, row.buyer, row.seller, asset, units - fitting[asset], DebtCause.REPO, row.id)
     return after
@@ -102,7 +121,7 @@ def _pledged(books: Books, change: Change, rows: Sequence[RepoRow]) -> Iterator[
 def _follow_income(books: Books, place: BlockContext, change: Change, key: bytes, row: DebtRow) -> None:
     """Convert manufactured income that is owed in rights. Outturns in other assets become obligations."""
     if row.money == change.asset:
-        outturn = owed_for(books, place, change, row.total)
+        outturn = _owed(books, place, change, row.total, row.payee, row.agreement)
         kept = outturn.pop(change.asset, 0)
         put_debt(books, row.owing(kept, row.total_units), row.next_ms if kept else 0)
         for asset, amount in outturn.items():

@@ -223,7 +223,7 @@ def _owe_claim(books: Books, place: BlockContext, key: bytes, action: ActionRow,
         return
     if not changes_since(books, action.terms.money, action.record_ms):  # Rights may have been split or have lapsed.
         income -= assign_unpaid(books, place, action, claim.debtor, claim.creditor, income)
-    for asset, amount in owed_since(books, place, action.terms.money, income, action.record_ms).items():
+    for asset, amount in owed_since(books, place, action.terms.money, income, action.record_ms, claim.creditor).items():
         terms, is_rights = (DebtCause.MARKET_CLAIM, key[37:69]), action.terms.kind is ActionKind.RIGHTS
         owe(books, place, claim.debtor, claim.creditor, asset, amount, *terms, is_outturn=is_rights)
     books.put(MarketClaim, key, None)

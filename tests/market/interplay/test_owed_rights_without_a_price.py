@@ -1,0 +1,131 @@
+"""Rights lapse while they are owed, and their depository has published no price for them. The debtor still pays."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.market.features.obligations.rows import Obligation
+from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.contracts import SecureContract
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.reorganisations import Elect
+from p2pledger.primitives.market.repos import RepoKind
+from p2pledger.primitives.names import asset_text
+from tests.market.encumbered import loan, price
+from tests.market.interplay.test_failing_seller_of_rights import (
+    ALICE,
+    BOB,
+    DAVE,
+    LAPSE,
+    RIGHTS,
+    cash,
+    closing_price,
+    debt,
+    gains,
+    lent,
+    sold_cum_rights,
+    trade,
+)
+from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
+from tests.market.test_reorganised_business import forward, payment, repo
+from tests.market.trading import TODAY, leg, matched
+
+FREE = terms_of(Kind.EXERCISE, outturn(NEW_SHARE, 1, 2))
+"""Two rights bring a share, without a subscription price."""
+
+
+@pytest.fixture
+def world():
+    world = with_outturns(founded())
+    world.do(price(0, "2"), "auditor")
+    return world
+
+
+@pytest.mark.parametrize(("share_price", "value"), [("0.36", 2_500), ("0.05", 0)])
+@pytest.mark.parametrize("claim", [trade, debt])
+def test_rights_are_worth_what_their_exercise_gains(world, claim, share_price, value) -> None:
+    """29 rights buy 25 shares at 0.07."""
+    debtor, creditor, paid = claim(world)
+    closing_price(world, share_price, NEW_SHARE)
+    before = cash(world)
+    reorganise(world, LAPSE)
+    world.pass_days(2)
+    assert gains(world, before) == ({debtor: paid - value, creditor: value - paid} if value else {})
+
+
+def test_a_repo_buyer_that_exercises_the_collateral_returns_its_agreed_value(world) -> None:
+    before = cash(world)
+    repo(world, RepoKind.TITLE_TRANSFER, days=2)
+    terms = announce(world, LAPSE)
+    world.do(Elect(BOB, terms.id, RIGHTS, 100), "bob")
+    world.pass_days(3)
+    assert gains(world, before) == {"alice": 20_000, "bob": -20_000 - 86 * 7}
+
+
+def test_a_repo_buyer_pays_for_the_rights_that_the_collateral_has_earned(world) -> None:
+    """Each of 100 shares brings three rights, for which only the publisher of the agreement has a price."""
+    lent(world)
+    payment(world, ActionKind.RIGHTS, NEW_SHARE)
+    world.pass_days(1.1)
+    world.do(price(1, "0.25", NEW_SHARE), "auditor")
+    before = cash(world)
+    reorganise(world, replace(LAPSE, asset=NEW_SHARE, outturns=(outturn(BOND, 1),)))
+    world.pass_days(3)
+    assert gains(world, before) == {"bob": -300 * 25, "alice": 300 * 25}
+
+
+@pytest.mark.parametrize("is_qualified", [True, False])
+def test_a_seller_that_exercises_free_rights_delivers_the_shares_if_the_buyer_could_have(world, is_qualified) -> None:
+    matched(world, [leg("alice", "bob", RIGHTS, 100), leg("bob", "alice", CASH, 1_000)], settle_day=TODAY + 2)
+    before, terms = cash(world), announce(world, FREE)
+    world.do(Elect(ALICE, terms.id, RIGHTS, 100), "alice")
+    if not is_qualified:
+        world.do(SetHolderRules(account("csdc"), NEW_SHARE, required=("qualified",)), "csdc")
+    world.pass_days(3)
+    assert world.free("bob", NEW_SHARE) == 50 * is_qualified
+    assert gains(world, before) == ({"alice": 1_000, "bob": -1_000} if is_qualified else {})
+
+
+def test_a_repo_buyer_that_exercises_free_rights_returns_the_shares(world) -> None:
+    repo(world, RepoKind.TITLE_TRANSFER, days=2)
+    terms = announce(world, FREE)
+    world.do(Elect(BOB, terms.id, RIGHTS, 100), "bob")
+    world.pass_days(3)
+    assert (world.free("alice", NEW_SHARE), world.free("bob", NEW_SHARE)) == (50, 0)
+
+
+def test_a_market_claim_on_free_rights_brings_their_outturn(world) -> None:
+    sold_cum_rights(world)
+    payment(world, ActionKind.RIGHTS, NEW_SHARE)
+    world.pass_days(1.1)
+    terms = announce(world, terms_of(Kind.EXERCISE, outturn(CASH, "0.25"), asset=NEW_SHARE))
+    world.do(Elect(ALICE, terms.id, NEW_SHARE, 300), "alice")
+    before = cash(world)
+    world.pass_days(4)
+    assert gains(world, before) == {"bob": 300 * 25}
+
+
+def test_a_forward_that_is_due_after_the_deadline_delivers_the_value_of_its_rights(world) -> None:
+    forward(world, "alice", 2)  # 70 rights for 140.00.
+    closing_price(world, "2.5")
+    before = cash(world)
+    reorganise(world, LAPSE)
+    world.pass_days(3)
+    assert gains(world, before) == {"alice": -3_500, "bob": 3_500}
+
+
+def test_retained_collateral_secures_the_value_of_the_rights(world) -> None:
+    """Dave has neither the rights that he has borrowed nor money, so Alice retains his collateral."""
+    made = loan(ALICE, DAVE, 2, currency=asset_text(RIGHTS), notionalPrincipal="70", gracePeriod="P0D")
+    world.do(Transfer(account("issuer"), DAVE, NEW_SHARE, 500), "issuer")
+    world.do([made, SecureContract(made.id, DAVE, NEW_SHARE, 500)], "alice", "dave")
+    world.pass_days(1.1)
+    world.do(Transfer(DAVE, BOB, RIGHTS, 70), "dave")
+    world.pass_days(3)
+    closing_price(world, "2.5", day=TODAY + 4)
+    reorganise(world, LAPSE)
+    world.pass_days(2)
+    assert (DAVE, CASH) in {(row.debtor, row.asset) for _, row in world.books.rows(Obligation)}
+    assert world.holding("alice", NEW_SHARE).total == 500
