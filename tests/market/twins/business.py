@@ -9,7 +9,13 @@ from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.features.offerings.rows import require_offering
 from p2pledger.market.features.repo.rows import RepoRow
-from p2pledger.market.features.settlement.rows import Processing, Settlement, require_instruction
+from p2pledger.market.features.settlement.rows import (
+    InstructionRow,
+    Processing,
+    Settlement,
+    legs_of,
+    require_instruction,
+)
 from p2pledger.primitives.chain import transactions
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
@@ -137,7 +143,14 @@ class Trade(Delivery):
         row = require_instruction(twin.books, operations[0].id)
         if row.settlement is Settlement.SETTLED:
             return "settled"
-        return "open" if row.processing is Processing.ACCEPTED else "cancelled or novated"
+        if row.processing is Processing.ACCEPTED:
+            is_whole = any(each.amount == self.cash for each in legs_of(twin.books, operations[0].id))
+            return "open" if is_whole else "partly settled"
+        rows = (each for _, each in twin.books.rows(InstructionRow) if each.calendar == self.market == "CCP")
+        sides = sum(
+            each.processing is Processing.ACCEPTED and each.settlement is not Settlement.SETTLED for each in rows
+        )
+        return f"novated, {sides} open" if sides else "cancelled or novated"
 
 
 @described

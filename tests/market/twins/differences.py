@@ -20,7 +20,7 @@ from p2pledger.primitives.responses.ballots import Ballots
 from p2pledger.primitives.responses.views import unpack
 from tests.market.market_world import account
 from tests.market.small_market import key
-from tests.market.twins.business import Auction, Delivery, Offering, Program, Repo, RestingOrder, Trade
+from tests.market.twins.business import Auction, Delivery, Freeze, Offering, Program, Repo, RestingOrder, Trade
 from tests.market.twins.disturbances import Split
 from tests.market.twins.events import Ballot, Reorganisation, is_odd
 from tests.market.twins.market import (
@@ -29,6 +29,7 @@ from tests.market.twins.market import (
     OMNIBUS,
     PARTIES,
     PRICE_FEN,
+    SHORT,
     SIGNER,
     WIND_DOWN_DAY,
     day_of,
@@ -46,6 +47,7 @@ class Legitimate(Enum):
         "starts, so its buyer lends nothing and earns no income."
     )
     FROZEN_ELECTION = "A regulator never waits. An election is void if a freeze holds it when the action runs."
+    LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
     TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
 
 
@@ -125,6 +127,14 @@ def unconcluded(disturbance, deals, late):
         return is_covered and deal.income_to == "buyer" and deal in late.get(LAST_DAY, ())
 
     return [deal for deal in met if isinstance(deal, Auction | Offering) or never_started(deal)]
+
+
+def lapsed_rights(disturbance, deals, late):
+    """Return the failing sales of rights that only one twin had delivered, or novated, by the rights' deadline."""
+    deadlines = [deal.record_day for deal in deals if deal.feature == "Exercise" and disturbance.is_delay]
+    failing = {SHORT, *(deal.holder for deal in deals if isinstance(deal, Freeze))}
+    trades = (deal for day in deadlines for deal in late.get(day, ()) if isinstance(deal, Trade))
+    return [deal for deal in trades if deal.asset == "rights" and deal.seller in failing]
 
 
 def overtakes_election(freeze, calm, disturbed):

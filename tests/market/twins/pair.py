@@ -21,7 +21,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.market_world import HOUR_MS
 from tests.market.twins.business import Crossing, Freeze, Supply, Trade
 from tests.market.twins.deal import WIND_DOWN, Deal
-from tests.market.twins.differences import Legitimate, compare, overtakes_election, unconcluded
+from tests.market.twins.differences import Legitimate, compare, lapsed_rights, overtakes_election, unconcluded
 from tests.market.twins.disturbances import Disturbance, Split, Stop
 from tests.market.twins.events import DragAlong, Event, Options
 from tests.market.twins.market import LAST_DAY, SECURITIES, SHORT, WIND_DOWN_DAY, date, day_of, time_text, when
@@ -186,6 +186,7 @@ def play(scenario, rules_version):
     result.findings += compare(pair.calm, pair.disturbed, pair.late, used)
     touched = {
         Legitimate.UNCONCLUDED: unconcluded(scenario.disturbance, scenario.deals, pair.late),
+        Legitimate.LAPSED_RIGHTS: lapsed_rights(scenario.disturbance, scenario.deals, pair.late),
         Legitimate.FROZEN_ELECTION: pair.overtaking,
     }
     for difference, excused in touched.items():

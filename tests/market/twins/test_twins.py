@@ -89,11 +89,18 @@ SALE = Trade(when(0, 9), "share", "alice", "bob", 1, lag=1, market="GROSS")
 DIVIDEND, BALLOT = Dividend(when(0, 8), "share", 2), Ballot(when(0, 8), "share", 2)
 NEEDS = {
     Legitimate.INTEREST: (Trade(when(0, 9), "share", "dave", "bob", 1, market="GROSS"),),
-    Legitimate.ROUNDING: (SALE, Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),))),
+    Legitimate.ROUNDING: (
+        Trade(when(0, 9), "share", "dave", "bob", 1, lag=1, market="CCP"),
+        Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),)),
+    ),
     Legitimate.UNCONCLUDED: (Auction(when(1, 9), "share", "alice", "bob", 1), DIVIDEND),
     Legitimate.FROZEN_ELECTION: (
         Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), (Election(when(0, 9), "bob", 1),)),
         Freeze(when(3, 9), "bond", "bob"),
+    ),
+    Legitimate.LAPSED_RIGHTS: (
+        Reorganisation(when(0, 8), "rights", 1, "exercise", (("share", "1", 1),)),
+        Trade(when(0, 9), "rights", "dave", "bob", 1, lag=1, market="CCP"),
     ),
     Legitimate.TITLE_VOTES: (SALE, BALLOT),
 }
