@@ -20,9 +20,19 @@ from p2pledger.primitives.responses.ballots import Ballots
 from p2pledger.primitives.responses.views import unpack
 from tests.market.market_world import account
 from tests.market.small_market import key
-from tests.market.twins.business import Auction, Delivery, Freeze, Offering, Program, Repo, RestingOrder, Trade
+from tests.market.twins.business import (
+    Auction,
+    Clawback,
+    Delivery,
+    Freeze,
+    Offering,
+    Program,
+    Repo,
+    RestingOrder,
+    Trade,
+)
 from tests.market.twins.disturbances import Split
-from tests.market.twins.events import Ballot, Reorganisation, is_odd
+from tests.market.twins.events import Ballot, DragAlong, Event, Reorganisation, is_odd
 from tests.market.twins.market import (
     ASSETS,
     LAST_DAY,
@@ -46,7 +56,10 @@ class Legitimate(Enum):
         "allotment may come after its expiry or after a record date. A repo whose whole term a delay has taken never "
         "starts, so its buyer lends nothing and earns no income."
     )
-    FROZEN_ELECTION = "A regulator never waits. An election is void if a freeze holds it when the action runs."
+    REGULATOR_FIRST = (
+        "A regulator never waits for a late reorganisation. Its release saves an election that was frozen at the "
+        "deadline, and its seizure precedes the record dates that wait."
+    )
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
     TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
 
@@ -137,15 +150,21 @@ def lapsed_rights(disturbance, deals, late):
     return [deal for deal in trades if deal.asset == "rights" and deal.seller in failing]
 
 
-def overtakes_election(freeze, calm, disturbed):
-    """Return whether a freeze that begins or ends now meets an election that only the calm twin has executed."""
-    return any(
-        (freeze.of_all_assets or freeze.asset == deal.asset)
-        and any(each.holder == freeze.holder for each in deal.elections)
-        and deal.stage(calm, calm.sent[deal]) != deal.stage(disturbed, disturbed.sent[deal])
+def overtakes(order, calm, disturbed):
+    """Return whether a regulator's input of this moment goes ahead of an event that only the calm twin has had."""
+    if not isinstance(order, Freeze | Clawback) or not disturbed.disturbance.is_delay:
+        return False
+    behind = [
+        deal
         for deal in calm.sent
-        if isinstance(deal, Reorganisation) and disturbed.disturbance.is_delay
-    )
+        if isinstance(deal, Reorganisation | DragAlong)
+        and deal.stage(calm, calm.sent[deal]) != deal.stage(disturbed, disturbed.sent[deal])
+    ]
+    if isinstance(order, Clawback):
+        events = (deal for deal in calm.sent if isinstance(deal, Event) and deal.asset == order.asset)
+        return bool(behind) and any(deal.record_day < calm.today for deal in events)
+    electors = {each.holder for deal in behind for each in getattr(deal, "elections", ())}
+    return calm.world.now_ms >= order.lifted_at and order.holder in electors
 
 
 def _pooled(found, deliveries):

@@ -21,7 +21,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.market_world import HOUR_MS
 from tests.market.twins.business import Crossing, Freeze, Supply, Trade
 from tests.market.twins.deal import WIND_DOWN, Deal
-from tests.market.twins.differences import Legitimate, compare, lapsed_rights, overtakes_election, unconcluded
+from tests.market.twins.differences import Legitimate, compare, lapsed_rights, overtakes, unconcluded
 from tests.market.twins.disturbances import Disturbance, Split, Stop
 from tests.market.twins.events import DragAlong, Event, Options
 from tests.market.twins.market import LAST_DAY, SECURITIES, SHORT, WIND_DOWN_DAY, date, day_of, time_text, when
@@ -129,7 +129,7 @@ class _Pair:
             ] += 1
             for twin, each in zip(twins, operations, strict=True):
                 twin.sent.setdefault(deal, each)
-            if isinstance(deal, Freeze) and overtakes_election(deal, *twins):
+            if overtakes(deal, *twins):
                 self.overtaking.append(deal)
         if deal in self.calm.sent:
             self._next(self._offer, deal, inputs[1:], time_ms)
@@ -187,7 +187,7 @@ def play(scenario, rules_version):
     touched = {
         Legitimate.UNCONCLUDED: unconcluded(scenario.disturbance, scenario.deals, pair.late),
         Legitimate.LAPSED_RIGHTS: lapsed_rights(scenario.disturbance, scenario.deals, pair.late),
-        Legitimate.FROZEN_ELECTION: pair.overtaking,
+        Legitimate.REGULATOR_FIRST: pair.overtaking,
     }
     for difference, excused in touched.items():
         if result.findings and excused:  # Their units blur all that follows, so the rest is compared without them.

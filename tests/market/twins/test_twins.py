@@ -94,9 +94,9 @@ NEEDS = {
         Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),)),
     ),
     Legitimate.UNCONCLUDED: (Auction(when(1, 9), "share", "alice", "bob", 1), DIVIDEND),
-    Legitimate.FROZEN_ELECTION: (
+    Legitimate.REGULATOR_FIRST: (
         Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), (Election(when(0, 9), "bob", 1),)),
-        Freeze(when(3, 9), "bond", "bob"),
+        Freeze(when(1, 9), "bond", "bob", lifted_at=when(3, 9)),
     ),
     Legitimate.LAPSED_RIGHTS: (
         Reorganisation(when(0, 8), "rights", 1, "exercise", (("share", "1", 1),)),
