@@ -68,6 +68,22 @@ def test_a_seizure_takes_only_as_many_elected_units_as_it_lacks(monkeypatch, qua
     assert (world.free("dave", NEW_SHARE), world.holding("dave", CASH).total - before) == (shares, cash)
 
 
+@pytest.mark.parametrize("catches_later", [False, True])
+def test_a_deferred_seizure_counts_each_elected_unit_once_at_its_own_price(monkeypatch, catches_later):
+    """It takes 500 shares that get a new share and 0.50 each, and 100 that are elected for 2.00 each."""
+    world = with_outturns(founded())
+    faults, before = Faults(monkeypatch, world), world.holding("dave", CASH).total
+    outturns = outturn(NEW_SHARE, 1), outturn(CASH, "0.5"), outturn(CASH, 2, option=2)
+    merger = announce(world, terms_of(Kind.MERGER, *outturns, default=1))
+    world.do(Elect(ALICE, merger.id, SHARE, 500, 2), "alice")
+    faults.park(merger, Step.FUND)
+    run_to(world, at(TODAY + 1, 0, 10))
+    seize(world, account=ALICE, quantity=600, catches_later=catches_later)
+    faults.repair()
+    world.do(Transfer(ISSUER, ALICE, NEW_SHARE, 7), "issuer")
+    assert (world.free("dave", NEW_SHARE), world.holding("dave", CASH).total - before) == (500, 25_000 + 20_000)
+
+
 @pytest.mark.parametrize(("quantity", "shares", "cash"), [(700, 700, 0), (800, 750, 5_000)])
 def test_a_deferred_seizure_counts_the_units_that_a_tender_returns(monkeypatch, quantity, shares, cash):
     """Alice tenders 500 of her 1,000 shares for 1.00 each, and 250 are accepted."""

@@ -31,6 +31,8 @@ class DeferredOrder(PartRow):
 
     asset: bytes
     units_ms: int
+    elected: int = 0
+    """The part of its quantity that is held as the outturns of elections."""
 
 
 def take_parts(
@@ -49,13 +51,13 @@ def take_parts(
         return [order]
     wanted = Counter[bytes]()
     if order.quantity:
-        wanted = outturn_since(books, order.asset, order.quantity, deferred.units_ms)
+        wanted = outturn_since(books, order.asset, order.quantity - deferred.elected, deferred.units_ms)
         accounts = (account for _, found in holdings_in(books, order) for account in found)
         held[order.asset] = sum(books.holding(order.asset, account).total for account in accounts)
-    # If the usual outturns fall short, it reaches the others too: cash for fractions, and those of elections.
-    reaches_all = not order.quantity or any(held[asset] < amount for asset, amount in wanted.items())
+    # If the usual outturns fall short, it reaches all that it holds: cash for fractions, and outturns of elections.
+    reaches_all = not order.quantity or deferred.elected or any(held[asset] < wanted[asset] for asset in wanted)
     parts = []
-    for asset, amount in ({**held, **wanted} if reaches_all else wanted).items():
+    for asset, amount in (held | wanted if reaches_all else wanted).items():
         catches_later = order.catches_later and bool(order.asset) and (asset in wanted or amount >= EVERYTHING)
         if quantity := amount if catches_later else min(amount, held[asset]):
             quantity = quantity if quantity < EVERYTHING else 0

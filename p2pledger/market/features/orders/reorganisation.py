@@ -206,8 +206,10 @@ def follow_election(
         if (order := _deferred(books, identifier)) is not None and order.quantity:
             accounts = (order.account,) if order.account else accounts_of(books, order.party)
             others = sum(books.holding(credits[0].asset, each).total for each in accounts)
-            part, whole = min(accepted, order.quantity - others), accepted
-        for credit in credits[1:] if part > 0 else ():
+            part, whole = max(0, min(accepted, order.quantity - others)), accepted
+            if deferred := books.row(DeferredOrder, key := DeferredOrder.key(identifier)):
+                books.put(DeferredOrder, key, replace(deferred, elected=min(order.quantity, deferred.elected + part)))
+        for credit in credits[1:] if part else ():
             if amount := _share(credit.amount, part, whole):
                 _hold_more(books, place, identifier, account, credit.asset, amount)
 
