@@ -19,10 +19,11 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
 from p2pledger.market.conditions.parties import holder_of, same_party
-from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.conditions.reorganisations import timed_changes
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
@@ -44,6 +45,7 @@ __all__ = [
     "outstanding",
     "registers_of",
     "require_issuable",
+    "split_factor",
     "used_issue_size",
 ]
 
@@ -126,6 +128,12 @@ def outstanding(books: Books, asset: bytes) -> int:
     return sum(other.circulating for name, other in registers if not is_mirror(books, name))
 
 
+def split_factor(books: Books, asset: bytes, before_ms: int = U64_MAX) -> Fraction:
+    """Return how many units an original one has become in a register, by splits with record dates before a time."""
+    changes = (each for record_ms, each in timed_changes(books, asset, 0) if record_ms < before_ms)
+    return Fraction(prod(each.kept for each in changes if each.is_rescaling))
+
+
 def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes, Fraction]:
     """Return the assets that share an asset's limits on issuance, each with the relative size of its smallest unit.
 
@@ -140,8 +148,7 @@ def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes,
                 found[name] = other
     if len(found) == 1:
         return {asset: Fraction(1)}
-    splits = {name: prod(each.kept for each in changes_since(books, name) if each.is_rescaling) for name in found}
-    return {name: Fraction(1, 10**row.decimals) / splits[name] for name, row in found.items()}
+    return {name: Fraction(1, 10**row.decimals) / split_factor(books, name) for name, row in found.items()}
 
 
 def used_issue_size(books: Books, place: BlockContext, asset: bytes) -> int:

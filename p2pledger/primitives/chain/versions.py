@@ -116,7 +116,10 @@ class Gate(Enum):
         6,
         "Assets of pools and programs pay no debt of their keeper or deployer, and a clawback frees no frozen notes.",
     )
-    LIMITS_SPAN_REGISTERS = 6, "Limits on the issue of an instrument count and bind its units in all registers."
+    LIMITS_SPAN_REGISTERS = (
+        6,
+        "Limits on issuance bind all registers. They and holders' votes weight each register by its splits.",
+    )
     DAY_ORDERS_END_WITH_DAY = 6, "A book's close holds however late it runs, and any order can be cancelled in a stop."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding and other units that return to a debtor pay its creditors first."
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."

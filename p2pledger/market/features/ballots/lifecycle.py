@@ -4,11 +4,15 @@ Corporate actions record the holders (``conditions/corporate_actions.py``), in o
 A record's identifier is the vote's stem and the asset. When a record is complete, a task goes through its ``Entitled``
 rows: it strikes out the issuer's shares, adds up the others, and indexes the customers of omnibus accounts. The vote
 opens after the last record. From then on it reads no holding, so sales, splits and mergers change nobody's votes.
+
+From rules version 6 on, that task also restates the rows of other registers in the units of the asset that the vote
+names, because a split may have reached only some of the registers.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from fractions import Fraction
 from itertools import islice
 from typing import Final
 
@@ -17,13 +21,14 @@ from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
+    ActionStatus,
     Entitled,
     PendingVote,
     RecordDay,
     VoteRecord,
     put_action,
-    require_action,
 )
+from p2pledger.market.conditions.instruments import split_factor
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Retention
@@ -46,6 +51,7 @@ from p2pledger.market.features.ballots.rows import (
 )
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import is_hit, resumed_ms
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
@@ -97,19 +103,30 @@ def _page(place: BlockContext) -> int:
 
 def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: counts the next holders of a complete record. The cost is their number."""
-    record, stem, asset = require_action(books, reference, or_for_vote=True), reference[:STEM], reference[STEM:]
+    record, stem, asset = books.row(ActionRow, ActionRow.key(reference)), reference[:STEM], reference[STEM:]
+    if record is None:  # ``_resume_counts`` has scheduled a count that was not waiting.
+        return 1
     vote_key, row = next(books.rows(VoteRow, VoteRow.prefix(stem)))
     identifier, at = vote_key[1:33], class_index(row.terms, asset)
     assert at is not None, "a record belongs to no class of its vote"
+    named, ratio, is_weighted = row.terms.assets[at], Fraction(1), place.has(Gate.LIMITS_SPAN_REGISTERS)
+    if is_weighted and asset != named:
+        first = books.row(ActionRow, ActionRow.key(stem + named))
+        if first is not None and first.status is ActionStatus.ANNOUNCED:
+            return 1  # An earlier split of the named asset may be unfinished. The end of its count resumes this one.
+        ratio = split_factor(books, named, row.record_ms) / split_factor(books, asset, row.record_ms)
     after = Entitled.key(reference, record.paid_to) if record.paid_to else None
     page = list(islice(books.rows(Entitled, Entitled.prefix(reference), after), _page(place)))
     issuer, shares = holder_of(books, row.terms.by), 0
     for key, entitled in page:
         voter = Voter(key[33:65], entitled.customer)
-        if not own_units(entitled) or holder_of(books, voter.holder) == issuer:
+        units = min(own_units(entitled) * ratio.numerator // ratio.denominator, U64_MAX)
+        if not units or holder_of(books, voter.holder) == issuer:
             books.put(Entitled, key, None)
             continue
-        shares += own_units(entitled)
+        if ratio != 1:
+            books.put(Entitled, key, Entitled(units, customer=voter.customer))
+        shares += units
         if voter.customer:
             books.put(VotesFor, VotesFor.key(stem, voter.customer[:16], voter.key), VotesFor(voter.customer))
     if shares:
@@ -125,7 +142,16 @@ def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
     books.put(VoteRecord, VoteRecord.key(asset, reference), None)
     if not any(books.rows(ActionRow, ActionRow.prefix(stem))):
         _open(books, place, identifier, row)
+    elif is_weighted and asset == named:
+        _resume_counts(books, place, stem + named[:INSTRUMENT])
     return len(page)
+
+
+def _resume_counts(books: Books, place: BlockContext, start: bytes) -> None:
+    """Schedule the count of each complete record whose identifier begins with these bytes."""
+    for key, record in list(books.rows(ActionRow, ActionRow.prefix(start))):
+        if record.status is ActionStatus.RECORDED:
+            schedule(books, place.time_ms, DueKind.COUNT_VOTERS, key[1:33])
 
 
 def _open(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) -> None:

@@ -25,7 +25,7 @@ from p2pledger.market.conditions.certificates import (
     entry_key,
     require_class,
 )
-from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.instruments import circulating, split_factor
 from p2pledger.market.conditions.reorganisations import Change, converting_among
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
@@ -98,12 +98,19 @@ def _by_class(books: Books, kind: type[RowT], classes: Sequence[bytes], after: b
             yield key[1 : 1 + CURSOR_BYTES], row
 
 
+def _dilution_in_registers(books: Books, asset: bytes, classes: Sequence[bytes]) -> tuple[bytes, Fraction]:
+    """Return ``dilution_of``, in the smallest shares if a split has reached only some registers of the final class."""
+    final, ratio = dilution_of(books, asset)
+    factors = {each: split_factor(books, each) for each in {final, *classes} if each[:12] == final[:12]}
+    return final, ratio * max(factors.values()) / factors[final]
+
+
 def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
     """A company's share classes, option pools and totals, with a page of its holders and their certificates."""
     company, after = fields.binary("company", 32), optional(fields, "after", CURSOR_BYTES)
     row, books = _settled_company(read, company), read.books
     classes, pools = {asset: require_class(books, asset) for asset in row.classes}, pools_of(books, company)
-    dilutions = {asset: dilution_of(books, asset) for asset in classes}
+    dilutions = {asset: _dilution_in_registers(books, asset, row.classes) for asset in classes}
 
     def diluted(asset: bytes, units: int) -> Fraction:
         """In whole shares, rounded down to the smallest unit of the class in which they end."""

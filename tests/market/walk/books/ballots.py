@@ -2,6 +2,7 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
+from fractions import Fraction
 
 from p2pledger.engine.ledger.tables import NOBODY, Holding
 from p2pledger.market.conditions.corporate_actions import require_action
@@ -9,7 +10,7 @@ from p2pledger.market.conditions.custody import Beneficiary, is_omnibus
 from p2pledger.market.conditions.instruments import is_mirror
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.conditions.reorganisations import Involved
+from p2pledger.market.conditions.reorganisations import Involved, timed_changes
 from p2pledger.market.features.ballots.rows import VoteRow, VoteStatus, tallies_of
 from p2pledger.market.features.netting.cycles import CycleRow, Phase
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot
@@ -34,7 +35,7 @@ class Ballots:
         for key, row in block.before.rows(VoteRow):
             if row.status is VoteStatus.CALLED and row.record_ms <= block.time_ms and key[1:33] not in self._votes:
                 self._votes[key[1:33]] = _Vote(
-                    row.terms, _votes_in(block.before, row.terms), _is_quiet(block.before, row)
+                    row.terms, _votes_in(block.before, row, block.rules_version), _is_quiet(block.before, row)
                 )
         for act in block.operations:
             if isinstance(act, CastBallot | AppointProxy):
@@ -84,7 +85,17 @@ def _is_quiet(books, vote):
     return not is_paying and not any(books.rows(Seizing)) and all(x.record_ms >= vote.record_ms for x in actions)
 
 
-def _votes_in(books, terms):
+def _restated(books, units, asset, named, record_ms):
+    """Undo the earlier splits of one register, and make those of the named one."""
+    units = Fraction(units)
+    for register, power in ((asset, -1), (named, 1)):
+        for at_ms, change in timed_changes(books, register, 0):
+            units *= change.kept**power if change.is_rescaling and at_ms < record_ms else 1
+    return int(units)
+
+
+def _votes_in(books, vote, rules_version):
+    terms = vote.terms
     votes, issuer = Counter(), holder_of(books, terms.by)
     for named, weight in zip(terms.assets, terms.votes_per_share or [1] * len(terms.assets), strict=True):
         for key, holding in books.rows(Holding, named[:12]):
@@ -93,7 +104,8 @@ def _votes_in(books, terms):
                 shares = {each[48:]: row.amount for each, row in books.rows(Beneficiary, at + asset)}
                 shares[b""] = holding.total - shares.pop(NOBODY, 0)
                 for customer, units in shares.items():
-                    votes[named[:12], at, customer] += units * weight * (holder_of(books, customer or at) != issuer)
+                    own = _restated(books, units, asset, named, vote.record_ms) if rules_version >= 6 else units
+                    votes[named[:12], at, customer] += own * weight * (holder_of(books, customer or at) != issuer)
     return votes
 
 
