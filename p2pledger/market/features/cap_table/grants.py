@@ -33,7 +33,7 @@ from p2pledger.market.conditions.certificates import (
 )
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.market.conditions.instruments import circulating
-from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms, register_closed
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.features.cap_table.classes import PoolRow, journal_for, pool_key, require_pool_covers
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
@@ -45,6 +45,7 @@ from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.holdings.stop import is_hit
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import vesting
@@ -68,7 +69,7 @@ class GrantRow(PartRow):
     """By ``grant_id``: the terms as granted, and the price and quantities after all splits.
 
     ``share``: the smallest units of one share. ``events``: the conditions that were recorded, with their days.
-    ``grace_day``: the last day of exercise, if a market-wide stop has moved it. Nothing vests in the added days.
+    ``grace_day``: the last day of exercise, if a stop or a reorganisation has moved it. Nothing vests meanwhile.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -173,6 +174,13 @@ def pending_changes(books: Books, asset: bytes) -> Iterator[tuple[Change, Action
             action, change = require_action(books, identifier), Change(books, row.terms, circulating(books, asset))
             if action.status is ActionStatus.ANNOUNCED or elections_end_ms(books, action) > action.record_ms:
                 yield change, action
+
+
+def exercise_day(books: Books, place: BlockContext, asset: bytes) -> int:
+    """Return the day as of which options vest and expire: today, or the record date that has closed their register."""
+    if place.has(Gate.EVENTS_IN_DATE_ORDER):
+        return (old_units_until_ms(books, asset, place.time_ms + 1) - 1) // DAY_MS
+    return place.time_ms // DAY_MS
 
 
 def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> None:
@@ -306,14 +314,20 @@ def cancel(journal: Journal, row: GrantRow, reason: str) -> None:
     journal.append(event)
 
 
+def extend(journal: Journal, row: GrantRow) -> GrantRow:
+    """Move the last day of exercise to tomorrow, because the holder could not use it."""
+    journal.books.put(GrantRow, GrantRow.key(row.id), row := replace(row, grace_day=journal.day + 1))
+    schedule(journal.books, row.expiry_ms, DueKind.OPTION_EXPIRY, row.id)
+    return row
+
+
 def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
     row = grant_of(books, reference)
     if row is not None and row.outstanding and 0 < row.expiry_ms <= place.time_ms:
         require_asset(books, row.terms.asset)
         journal = Journal.today(books, place, row.company)
         if journal.row.is_live and is_hit(books, row.expiry_ms):
-            books.put(GrantRow, GrantRow.key(reference), row := replace(row, grace_day=place.time_ms // DAY_MS + 1))
-            schedule(books, row.expiry_ms, DueKind.OPTION_EXPIRY, reference)
+            extend(journal, row)
         elif journal.row.is_live:
             cancel(journal, row, EXPIRED)
         elif place.time_ms < row.expiry_ms + _IMPORT_DAYS * DAY_MS:
@@ -389,8 +403,9 @@ class ExerciseOptionsRule:
 
     who may     the holder of the grant
     signed by   the holder; the issuer too if the money is not that of the grant
-    needs       enough vested options that have not expired; the exercise price, rounded up to the money's smallest
-                unit, in the holder's free units; permission for the payment and for the issue
+    needs       enough vested options that have not expired, in a grace period as of the record date; the exercise
+                price, rounded up to the money's smallest unit, in the holder's free units; permission for the payment
+                and for the issue
     changes     the money moves to the issuer, and new shares with their certificate go to the holder; the grant and
                 the journal
     refuses     (no_share_class), (unknown_grant), (retired), not_permitted, zero_amount, not_exercisable, terms_differ,
@@ -412,7 +427,9 @@ class ExerciseOptionsRule:
         journal = Journal.today(books, place, row.company)
         if operation.price not in (0, row.price) or money[:12] != row.terms.money[:12]:
             raise Refused(Reason.TERMS_DIFFER, "the exercise price or its currency")
-        if quantity > row.exercisable(journal.day):
+        if quantity > row.exercisable(exercise_day(books, place, asset)):
+            if quantity <= row.exercisable(journal.day):  # They have vested after the record date.
+                raise register_closed(asset)
             raise Refused(Reason.NOT_EXERCISABLE, f"vesting of {operation.grant}")
         require_asset(books, asset)
         reconcile(journal, asset, holder, books.holding(asset, holder).total)

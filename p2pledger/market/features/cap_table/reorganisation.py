@@ -15,9 +15,11 @@ get the outturns that are not assumed, less the exercise price, if the cash amon
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from fractions import Fraction
 from hashlib import sha256
+from itertools import islice
 from math import ceil
 from typing import Any, Final
 
@@ -63,6 +65,8 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 NOTICE_DAYS: Final = 10
 _MAX_ROUNDING: Final = Fraction(1, 100)
 """The part of a grant that a merger into fewer shares may round away without notice."""
+_MAX_FORECAST: Final = 1_000
+"""The grants that the forecast of a merger's payouts reads."""
 
 
 def _record(journal: Journal, event: Event) -> None:
@@ -153,6 +157,24 @@ def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
     return [] if unpaid else [credit for credit in credits if credit.amount]
 
 
+def forecast_payouts(books: Books, change: Change) -> Counter[bytes]:
+    """Return the sum of ``payout``. Options beyond the limit count as vested and free, so that it always suffices."""
+    found, sums = Counter[bytes](), class_of(books, change.asset)
+    if change.kept or sums is None:
+        return found
+    unread, assumed = sums.options, _assumed_in(books, change, sums.company)
+    for key, _ in islice(books.rows(GrantOfClass, GrantOfClass.prefix(change.asset)), _MAX_FORECAST):
+        if (row := grants.grant_of(books, key[17:49])) is not None:
+            unread -= row.outstanding
+            for credit in payout(books, change, row):
+                found[credit.asset] += credit.amount
+    for part in change.parts:
+        if part is not assumed:
+            found[part.asset] += int(unread * part.ratio)
+            found[change.terms.money] += int(unread * part.fraction_price) * (part.ratio.denominator > 1)
+    return +found
+
+
 def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     if not change.kept and (row := grants.grant_of(books, key[17:49])) is not None:
         part = _assumed_in(books, change, row.company)
@@ -185,7 +207,9 @@ def _restate_holder(books: Books, place: BlockContext, change: Change, key: byte
 def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
     row = grants.grant_of(books, key[17:49])
     assert row is not None, "an open grant has its row"
-    journal = Journal.today(books, place, row.company)
+    journal, is_ordered = Journal.today(books, place, row.company), place.has(Gate.EVENTS_IN_DATE_ORDER)
+    if is_ordered and require_action(books, change.id).record_ms < row.expiry_ms <= place.time_ms:
+        row = grants.extend(journal, row)  # Its last day ended while the register was closed.
     if change.is_rescaling:
         _record(journal, GrantSplit(change.asset, row.terms.grant, *change.kept.as_integer_ratio()))
     elif not change.kept:
@@ -194,9 +218,15 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
         if credits := payout(books, change, row) if is_counted else []:
             position = free_position(row.terms.holder, _vested(books, change, row))
             pay_credits(books, place, change, position, [Credit(change.asset, 0), *credits])
-        successor = "" if part is None else _assume(journal, change, part, row)
+        successor = "" if part is None else _assume(journal, change, part, _at_expiry(row) if is_ordered else row)
         reason = "paid out in a merger" if credits else "merger"
         grants.cancel(journal, row, f"replaced by {successor} in a merger" if successor else reason)
+
+
+def _at_expiry(row: GrantRow) -> GrantRow:
+    """Return an extended grant without its unvested options, which would vest in the added days of a successor."""
+    unvested = row.outstanding - row.exercisable(row.grace_day) if row.grace_day else 0
+    return replace(row, outstanding=row.outstanding - unvested, cancelled=row.cancelled + unvested)
 
 
 def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:

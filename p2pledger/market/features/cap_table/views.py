@@ -6,14 +6,14 @@ shown to those who may read that holding, and the journal to those who may read 
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import islice
 from typing import Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.tables import PartRow
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow
 from p2pledger.market.conditions.certificates import (
     CertificateRow,
     ClassRow,
@@ -25,25 +25,23 @@ from p2pledger.market.conditions.certificates import (
     entry_key,
     require_class,
 )
-from p2pledger.market.conditions.instruments import circulating, split_factor
-from p2pledger.market.conditions.reorganisations import Change, converting_among
+from p2pledger.market.conditions.instruments import split_factor
+from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
 from p2pledger.market.features.cap_table.grants import (
     GrantOfHolder,
     GrantRow,
+    exercise_day,
     grant_id,
     grant_of,
     pending_changes,
 )
-from p2pledger.market.features.cap_table.reorganisation import payout
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
-from p2pledger.market.features.corporate_actions.reorganisation_views import announced_reorganisations, funding_tasks
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager
 from p2pledger.market.reading.causes import ExecutedBlock, Explanation
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
@@ -68,8 +66,6 @@ _GRANTS_PAGE: Final = 100
 _JOURNAL_PAGE: Final = 250
 _JOURNAL_BYTES: Final = 200_000
 _MAX_TASKS: Final = 100
-_MAX_PAYOUTS: Final = 1_000
-"""The grants that the forecast of a merger's funding reads."""
 _WARNING_DAYS: Final = 90
 
 
@@ -231,7 +227,8 @@ def _day(read: Reading, fields: Fields) -> int:
 
 def _grant_line(read: Reading, row: GrantRow, day: int) -> lines.GrantLine:
     terms, vested = row.terms, row.vested(day)
-    exercisable = 0 if 0 < row.last_day < day else max(0, vested - row.exercised)
+    is_today = day == read.place.time_ms // DAY_MS
+    exercisable = row.exercisable(exercise_day(read.books, read.place, terms.asset) if is_today else day)
     quantities = row.quantity, vested, row.exercised, row.cancelled, row.outstanding, exercisable
     return lines.GrantLine(
         terms.grant,
@@ -342,26 +339,8 @@ def _journal_line(read: Reading, number: int, is_imported: bool, entry: EntryRow
     )
 
 
-def _unfunded_payouts(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield what the announcing account of a merger lacks once the payouts of vested options are added."""
-    books = read.books
-    for action, row in announced_reorganisations(read):
-        terms, payouts = row.terms, Counter[bytes]()
-        if terms.by not in accounts or not terms.is_mandatory:
-            continue
-        change = Change(books, terms, circulating(books, terms.asset))
-        for key, _ in islice(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)), _MAX_PAYOUTS):
-            if not change.kept and (grant := grant_of(books, key[17:49])) is not None:
-                for credit in payout(books, change, grant):
-                    payouts[credit.asset] += credit.amount
-        if payouts:
-            yield from funding_tasks(read, action, row, payouts, ", vested options included")
-
-
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield vested options that expire within 90 days or may lose value in a reorganisation, and unfinished imports."""
-    if read.place.has(Gate.ONE_COMMIT_POINT):
-        yield from _unfunded_payouts(read, accounts)
     today = read.place.time_ms // DAY_MS
     for account in sorted(accounts):
         for key, _ in islice(read.books.rows(GrantOfHolder, GrantOfHolder.prefix(account)), _MAX_TASKS):
@@ -376,8 +355,10 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 for change, action in pending_changes(read.books, asset)
                 if change.endangers_options
             ]
-            deadlines += [(row.expiry_ms, "it expires")] * (0 < row.terms.expiry_day <= today + _WARNING_DAYS)
-            if deadlines and (quantity := row.exercisable(today)):
+            is_closed = require_asset(read.books, asset).flags & AssetFlag.CLOSED  # Then the expiry waits.
+            if 0 < row.terms.expiry_day <= today + _WARNING_DAYS and not is_closed:
+                deadlines.append((row.expiry_ms, "it expires"))
+            if deadlines and (quantity := row.exercisable(exercise_day(read.books, read.place, asset))):
                 deadline_ms, why = min(deadlines)
                 what = f"{_text(read, asset, quantity)} options of grant {row.terms.grant} on {asset_text(asset)}"
                 yield TaskLine("exercise_options", row.id, account, deadline_ms, f"exercise {what} before {why}")

@@ -11,6 +11,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change, Involved
 from p2pledger.market.feature import CashFlow
+from p2pledger.market.features.cap_table.reorganisation import forecast_payouts
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Margin, Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
@@ -167,6 +168,8 @@ def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
         rest = circulating(read.books, terms.asset) - tendered
         held = positions_after(read.books, terms.asset, b"")
         needs.update(_by_default(read, terms, rest, held, with_margin=read.place.has(Gate.ONE_COMMIT_POINT)))
+        if read.place.has(Gate.ONE_COMMIT_POINT):
+            needs.update(forecast_payouts(read.books, _change(read, terms)))
     return {asset: amount for asset, amount in sorted(needs.items()) if asset != terms.asset}
 
 
@@ -224,21 +227,18 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
                 yield TaskLine("elect", terms.id, account, end_ms, what)
         if terms.by in accounts:
-            yield from funding_tasks(read, action, row, dict.fromkeys(_change(read, terms).others, 0))
+            yield from _funding_tasks(read, row, end_ms)
 
 
-def funding_tasks(
-    read: Reading, action: ActionRow, row: Reorganisation, more: Mapping[bytes, int], note: str = ""
-) -> Iterator[TaskLine]:
-    """Yield what the announcing account lacks for the holders' outturns and so much more, by asset."""
-    terms, needs, end_ms = row.terms, Counter(more), elections_end_ms(read.books, action)
-    needs.update(_needs(read, row))
-    for asset, need in needs.items():
+def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[TaskLine]:
+    """Yield what the announcing account lacks, by asset."""
+    terms = row.terms
+    for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | _needs(read, row)).items():
         has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
-        if has < max(need, 1) and (not note or asset in more):
+        if has < max(need, 1):
             lacks = _units(read, asset, need - has) if need else "cash for fractions in"
             what = f"{_change(read, terms).title} lapses unless {read.called(terms.by)} provides {lacks}"
-            yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {asset_text(asset)}{note}")
+            yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {asset_text(asset)}")
 
 
 def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:

@@ -10,6 +10,7 @@ from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
 from p2pledger.market.conditions.instruments import instrument_of, is_mirror
 from p2pledger.market.conditions.parties import same_party
+from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
@@ -28,7 +29,7 @@ class _Grant:
     left: int = 0
     """All but the cancelled options."""
     grace_day: int = 0
-    """The last day of exercise, if a stop has moved it."""
+    """The last day of exercise, if a stop or a closed register has moved it."""
 
     def has_expired(self, day):
         return 0 < (self.grace_day or self.terms.expiry_day) < day
@@ -98,7 +99,8 @@ class CapTables:
         for _, was, now in block.changed(GrantRow):
             if was and now and was.grace_day != now.grace_day and now.terms.grant in self._grants:
                 self._grants[now.terms.grant].grace_day = day + 1
-                if not block.may_move(was.expiry_ms):
+                closure = block.before.row(Closure, Closure.key(was.terms.asset))
+                if not block.may_move(was.expiry_ms) and not (closure and closure.record_ms < was.expiry_ms):
                     yield "the expiry of options has moved without a stop"
         for act in block.operations:
             grant = self._grants.get(getattr(act, "grant", None))
@@ -116,7 +118,9 @@ class CapTables:
                     yield "the company has cancelled vested options"
             elif isinstance(act, ExerciseOptions):
                 grant.exercised += act.quantity
-                if grant.exercised > grant.vested(day) or grant.has_expired(day):
+                closure = block.after.row(Closure, Closure.key(act.asset))
+                as_of = (closure.record_ms - 1) // DAY_MS if closure else day
+                if grant.exercised > grant.vested(as_of) or grant.has_expired(as_of):
                     yield "options were exercised that were not vested, or had expired"
                 owed[grant.terms.holder] += ceil(Fraction(act.quantity * grant.terms.price, 10**6))
                 self._counts["exercises that were checked"] += 1
