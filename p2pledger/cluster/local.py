@@ -49,7 +49,7 @@ from p2pledger.cluster.snapshots import (
     remove_unnamed,
 )
 from p2pledger.cluster.temporary import TemporaryFolder
-from p2pledger.cluster.times import start_ms, target_ms
+from p2pledger.cluster.times import duration_ms, start_ms, target_ms
 from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_text
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.rpc.background import require_trio
@@ -448,16 +448,18 @@ class Cluster:
 
     # --- time -------------------------------------------------------------------------------------------------------
 
-    def advance(self, by: timedelta) -> None:
-        """Set the clocks of all nodes further ahead. ``restore`` takes it back.
+    def advance(self, by: str | timedelta) -> None:
+        """Set the clocks of all nodes ahead by a timedelta, or a text such as ``60h``. ``restore`` takes it back.
 
         The scheduled tasks of the skipped period run at their due times, before any new transaction. The period counts
         as an outage without a quorum, beyond 500 blocks, and with engines other than simplex. Raises InvalidInput
-        ``bad_time`` for a step back, or ``external_validator`` if the cluster does not run all validators.
+        ``bad_time`` for a step back or no duration, or ``external_validator`` if a validator runs elsewhere.
         """
-        if by < timedelta(0):
-            raise InvalidInput(f"time cannot go back by {-by}", hint="Go back to a snapshot", code="bad_time")
-        self._nodes.advance(by // timedelta(milliseconds=1))
+        if (by_ms := duration_ms(by)) is None:
+            raise InvalidInput(f"{by!r:.80} is not a duration", hint="Give a timedelta, or '1d12h'", code="bad_time")
+        if by_ms < 0:
+            raise InvalidInput("time cannot go back", hint="Go back to a snapshot", code="bad_time")
+        self._nodes.advance(by_ms)
 
     async def fast_forward(self, when: str | timedelta | date, *, timeout_s: float = 60.0) -> int:
         """``advance`` by a duration or to a time, and wait until the tasks that fell due have run.

@@ -102,7 +102,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
     account_flags = 0 if target is None else require_account(books, target).flags
     row = require_asset(books, asset)
     if row.flags & _CLOSED and not books.is_reorganising and asset in converting_assets(books):
-        raise register_closed(asset)
+        raise register_closed(books, place, asset)
     if source is not None and changes_hands:
         owner = books.account(source)
         account_flags |= 0 if owner is None else owner.flags

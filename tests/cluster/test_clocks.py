@@ -1,5 +1,6 @@
 """``cluster advance`` moves the clocks, waits for the tasks that fell due, and is not undone by a restart."""
 
+import ast
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
@@ -37,6 +38,18 @@ async def test_an_engine_that_rests_before_finality_makes_the_new_time_final() -
     async with Cluster(2, seed=7, engine="poa", processes=False, opening=False) as cluster:
         time_ms, client = await cluster.fast_forward("2d"), await cluster.client()
         assert Block.decode((await client.block(await client.final_height())).block).header.time_ms >= time_ms
+
+
+@pytest.mark.slow
+async def test_the_documented_outage_passes_while_the_nodes_are_down() -> None:
+    page = (Path(__file__).parents[2] / "docs/market/settlement-fails.md").read_text()
+    recipe = page.split("To rehearse an outage")[1].split("```")[1].removeprefix("python")
+    async with Cluster(2, seed=7, processes=False, opening=False) as cluster:
+        for wrong in ("60", 60, "2030-01-01", timedelta(-1)):
+            with pytest.raises(InvalidInput, match=r"not a duration|cannot go back"):
+                cluster.advance(wrong)
+        await eval(compile(recipe, "recipe", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), {"cluster": cluster})
+        assert cluster.ahead_ms == 60 * 3_600_000
 
 
 @pytest.mark.slow

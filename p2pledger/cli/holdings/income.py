@@ -26,6 +26,7 @@ def actions(
     Example: p2pledger asset action list CND100000017@CSDC
     """
     from p2pledger.primitives.names import asset_id, asset_text
+    from p2pledger.primitives.responses.reorganisations import status_text
     from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
@@ -57,7 +58,7 @@ def actions(
         ("paid from", lambda line: time_text(line.pay_ms)),
         (">due", lambda line: amount_text(line.due, line.money_decimals)),
         (">paid", lambda line: amount_text(line.paid, line.money_decimals)),
-        ("(status)", lambda line: line.status),
+        ("(status)", lambda line: status_text(line.status, line.next)),
         ("next", lambda line: line.next),
         is_quiet=True,
     )

@@ -35,6 +35,7 @@ def show(
     """
     from p2pledger.client.api.reorganisations import reorganisation_named
     from p2pledger.primitives.names import asset_text
+    from p2pledger.primitives.responses.reorganisations import status_text
 
     answer, names = query.read(lambda client, _: reorganisation_named(client, action))
     if query.as_json:
@@ -48,7 +49,8 @@ def show(
         ("(default)", lambda line: "default" if line.is_default else ""),
         (">elected", lambda line: line.elected),
     )
-    say(f"{found.kind.replace('_', ' ')} of {asset_text(found.asset)}, {found.status}: {found.next}")
+    status = status_text(found.status, found.next)
+    say(f"{found.kind.replace('_', ' ')} of {asset_text(found.asset)}, {status}: {found.next}")
     by, needs = who_text(names, found.by), _amounts(found.needs)
     if found.status == "announced" and found.needs:
         say(f"{by} must provide about {needs}. Trades and elections change this; it lapses if anything is missing")

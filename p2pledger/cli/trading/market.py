@@ -26,7 +26,7 @@ from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import Sending, finish
-from p2pledger.client.api.amendments import note_on_omitted_terms, with_present_terms
+from p2pledger.client.api.amendments import AMENDING, note_on_omitted_terms, with_present_terms
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -151,7 +151,7 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             raise
 
     parameters = []
-    has_zone = operation == ZONED
+    has_zone, keeps_terms = operation == ZONED, operation in AMENDING or operation == "set_book"
     if operation in (ZONED, _APPEND):
         extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
@@ -161,6 +161,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
+        if keeps_terms:
+            explained = explained.replace("Default:", "Kept if omitted; at first:")
         option = typer.Option(_flag(item.name), metavar=placeholder(item), help=explained, show_default=False)
         taken: Any = list[str] if item.name in lists else str
         parameters.append(

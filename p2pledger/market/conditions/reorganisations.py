@@ -416,14 +416,22 @@ def grace_period_of(books: Books, place: BlockContext, asset: bytes) -> Closure 
     return closure if closure is not None and place.time_ms < closure.grace_end_ms else None
 
 
-def register_closed(asset: bytes) -> Refused:
-    return Refused(Reason.REGISTER_CLOSED, f"{asset_text(asset)} is being reorganised")
+def register_closed(books: Books, place: BlockContext, asset: bytes) -> Refused:
+    name = asset_text(asset)
+    closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL) else None
+    if closure is None:
+        return Refused(Reason.REGISTER_CLOSED, f"{name} is being reorganised")
+    action = closure.action.hex()[:16]
+    why = f"is being reorganised by action {action}"
+    if closure.is_held:
+        why = f"is closed while the record date of {action} waits (see 'asset action list')"
+    return Refused(Reason.REGISTER_CLOSED, f"{name} {why}; send the transaction again later")
 
 
-def require_none_closed(books: Books) -> None:
+def require_none_closed(books: Books, place: BlockContext) -> None:
     """Refuse a transaction that has read an asset whose register is closed."""
     for asset in books.assets_read(AssetFlag.CLOSED):
-        raise register_closed(asset)
+        raise register_closed(books, place, asset)
 
 
 def must_wait(books: Books) -> bool:

@@ -23,11 +23,11 @@ from p2pledger.primitives.schema.forms import Operation
 def require_registers_open(books: Books, place: BlockContext, operation: Operation) -> None:
     """Refuse an operation with ``register_closed``, if it has read an asset whose register is closed to it."""
     if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
-        require_none_closed(books)
+        require_none_closed(books, place)
     elif not isinstance(operation, Order | Appeal | FreezeNotes | ReleaseNotes):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(books, place, operation, asset):
-                raise register_closed(asset)
+                raise register_closed(books, place, asset)
 
 
 def _is_open_while_waiting(books: Books, place: BlockContext, operation: Operation, asset: bytes) -> bool:

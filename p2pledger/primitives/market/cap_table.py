@@ -43,7 +43,7 @@ _CAP_TABLES: Final = ArticleTerms(3, "issuers keep their cap tables")
 
 @dataclass(frozen=True, slots=True)
 class SetShareClass(Operation):
-    """Makes a security a share class of its issuer, or replaces the terms of the class. Signed by the issuer.
+    """Makes a security a share class of its issuer, or changes the terms of the class. Signed by the issuer.
 
     From then on, certificates record every holding of it.
     """

@@ -35,7 +35,7 @@ class AgreeLink(Operation):
     """Lets units of an instrument move from one register to another. Signed by both depositories.
 
     At most ``limit`` units may be held at ``target`` through the link. An ``until_ms`` of 0 means no expiry. Agreeing
-    again replaces the terms.
+    again changes the terms.
     """
 
     code: ClassVar[int] = 72

@@ -295,7 +295,7 @@ class TrustIssuer(Operation):
 
 @dataclass(frozen=True, slots=True)
 class IssueClaim(Operation):
-    """Issues or replaces a claim about a party. Signed by ``issuer``."""
+    """Issues or renews a claim about a party. Signed by ``issuer``."""
 
     code: ClassVar[int] = 43
     rules_version: ClassVar[int] = 1

@@ -2,7 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from p2pledger.primitives.deferred import dataclass
+
+LAPSED: Final = "lapsed: "
+WAITS: Final = "; it waits for "
+
+
+def status_text(status: str, next_step: str) -> str:
+    """Return an action's status for people. The released values of ``status`` leave these two cases to ``next``."""
+    return "lapsed" if f"; {LAPSED}" in next_step else "waiting" if WAITS in next_step else status
 
 
 @dataclass(frozen=True, slots=True)

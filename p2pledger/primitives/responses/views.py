@@ -561,7 +561,7 @@ class Actions:
 
 @dataclass(frozen=True, slots=True)
 class IncomeLine:
-    """An account's income on ``units``. Until ``is_fixed``, it assumes that the record date ends now."""
+    """An account's income on ``units``. Until ``is_fixed``, these are today's, after earlier reorganisations."""
 
     account: bytes
     action: bytes

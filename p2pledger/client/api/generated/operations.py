@@ -826,7 +826,7 @@ class Operations(Generic[_T]):
         until_ms: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Issues or replaces a claim about a party. Signed by ``issuer``."""
+        """Issues or renews a claim about a party. Signed by ``issuer``."""
     def issue_imported(
         self, /, *,
         company: str | bytes,
@@ -1813,7 +1813,7 @@ class Operations(Generic[_T]):
         seniority: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Makes a security a share class of its issuer, or replaces the terms of the class. Signed by the issuer."""
+        """Makes a security a share class of its issuer, or changes the terms of the class. Signed by the issuer."""
     def set_status(
         self, /, *,
         by: str | bytes,

@@ -76,7 +76,7 @@ def securities_in(books: Books, identifier: bytes, row: ActionRow) -> list[bytes
     return [row.terms.asset]
 
 
-def _position(books: Books, identifier: bytes, row: ActionRow) -> tuple[int, Rank, bytes]:
+def event_position(books: Books, identifier: bytes, row: ActionRow) -> tuple[int, Rank, bytes]:
     if row.terms.kind is ActionKind.REORGANISATION:
         is_elective = require_reorganisation(books, identifier).terms.is_elective
         rank = Rank.ELECTIVE_REORGANISATION if is_elective else Rank.OTHER_REORGANISATION
@@ -112,7 +112,7 @@ def is_being_paid(books: Books, identifier: bytes, row: ActionRow) -> bool:
 
 def earlier_events(books: Books, identifier: bytes, row: ActionRow) -> Iterator[tuple[bytes, ActionRow]]:
     """Yield the actions for which a record date has to wait."""
-    position = _position(books, identifier, row)
+    position = event_position(books, identifier, row)
     for asset in securities_in(books, identifier, row):
         for other_id, other in _actions_in(books, asset):
             if other.terms.kind is ActionKind.REORGANISATION:
@@ -120,7 +120,7 @@ def earlier_events(books: Books, identifier: bytes, row: ActionRow) -> Iterator[
             else:
                 is_open = other.status is ActionStatus.ANNOUNCED and other.terms.asset == asset
             is_payment = paid_security(other) == asset and other.pay_ms < row.record_ms
-            if (is_open and _position(books, other_id, other) < position) or (
+            if (is_open and event_position(books, other_id, other) < position) or (
                 is_payment and is_being_paid(books, other_id, other)
             ):
                 yield other_id, other
@@ -152,7 +152,7 @@ def update_closure(books: Books, place: BlockContext, asset: bytes) -> None:
     if before is not None and not before.is_held:
         return
     held = [
-        _position(books, identifier, row)
+        event_position(books, identifier, row)
         for identifier, row in _passed(books, place, asset)
         if row.terms.asset == asset and (before is not None or not has_timer(books, identifier, row))
     ]

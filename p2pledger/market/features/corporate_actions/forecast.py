@@ -14,12 +14,12 @@ from p2pledger.market.conditions.corporate_actions import (
     payable,
     require_action,
 )
-from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.contracts.running import State
 from p2pledger.market.feature import CashFlow, UnknownFlows, direction
 from p2pledger.market.features.contracts.terms import FAULTS, calendar_of, resumed
 from p2pledger.market.features.corporate_actions import reorganisation_views
 from p2pledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, action_for, next_event
+from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
 from p2pledger.market.features.corporate_actions.views import units_due, unpaid_actions
 from p2pledger.market.features.settlement.indexes import MARKET_CLAIMS
 from p2pledger.market.features.settlement.reports import matched_legs
@@ -84,16 +84,20 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         day = max(earliest_day, calendar.day_of(row.pay_ms) + following - planned)
         return CashFlow(row.terms.money, day, amount, source, amount < 0 or not is_overdue)
 
-    income = Counter({row.terms.id: _income(read, row, accounts) for row in unpaid})
+    forecasts = {row.terms.id: UnitsForecast(read, row) for row in unpaid}
+    income = Counter({row.terms.id: _income(read, forecasts[row.terms.id], row, accounts) for row in unpaid})
+    reorganised = [row for row in unpaid if forecasts[row.terms.id].earlier]
     for key, claim in read.indexed(MARKET_CLAIMS, accounts):
         row = require_action(books, key[37:69])
         if row.status is not ActionStatus.WITHDRAWN:
             sign = direction(accounts, claim.creditor, claim.debtor)
             yield flow(row, sign * payable(row.terms, claim.units), "market_claim")
     for trade, leg in trades:
-        for row in actions[leg.asset]:
-            if _goes_to_receiver(row, trade.trade_day, trade.settle_day):
-                amount = direction(accounts, leg.taker, leg.giver) * payable(row.terms, leg.amount)
+        for row in (*actions[leg.asset], *(each for each in reorganised if each.terms.asset != leg.asset)):
+            forecast = forecasts.get(row.terms.id)
+            units = forecast.traded(leg.asset, leg.amount) if forecast else leg.amount
+            if units and _goes_to_receiver(row, trade.trade_day, trade.settle_day):
+                amount = direction(accounts, leg.taker, leg.giver) * payable(row.terms, units)
                 is_in_time = row.status is ActionStatus.ANNOUNCED and trade.settle_day <= row.terms.record_day
                 if is_in_time or row.terms.kind is ActionKind.REDEMPTION:
                     income[row.terms.id] += amount
@@ -102,18 +106,17 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
     for row in unpaid:
         yield flow(row, income[row.terms.id], "income")
         if row.terms.by in accounts:
-            yield flow(row, row.paid_in - row.paid - _still_to_pay(read, row), "issuer")
+            yield flow(row, row.paid_in - row.paid - _still_to_pay(forecasts[row.terms.id], row), "issuer")
 
 
-def _income(read: Reading, row: ActionRow, accounts: Iterable[bytes]) -> int:
-    identifier = row.terms.id
-    return sum(payable(row.terms, units_due(read, identifier, row, account)) for account in accounts)
+def _income(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: Iterable[bytes]) -> int:
+    return sum(payable(row.terms, units_due(read, forecast, row, account)) for account in accounts)
 
 
-def _still_to_pay(read: Reading, row: ActionRow) -> int:
+def _still_to_pay(forecast: UnitsForecast, row: ActionRow) -> int:
     """Return the entitlements that are neither paid nor obligations. Before the record date it is an estimate."""
     if row.terms.kind is ActionKind.REDEMPTION or row.status < ActionStatus.RECORDED:
-        return payable(row.terms, circulating(read.books, row.terms.asset))
+        return payable(row.terms, forecast.supply())
     return row.total_due - int.from_bytes(row.served, "big") if row.total else row.due - row.paid
 
 

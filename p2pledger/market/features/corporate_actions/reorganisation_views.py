@@ -9,10 +9,10 @@ from typing import Final
 
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.market.conditions.instruments import circulating
-from p2pledger.market.conditions.reorganisations import Change, Involved
+from p2pledger.market.conditions.reorganisations import Change, Involved, conversion_of
 from p2pledger.market.feature import CashFlow
 from p2pledger.market.features.cap_table.reorganisation import forecast_payouts
-from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
+from p2pledger.market.features.corporate_actions.event_order import earlier_events, elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Margin, Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Election,
@@ -21,14 +21,18 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     election_id,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading import days
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.reorganisations import (
+    LAPSED,
+    WAITS,
     AssetAmount,
     OptionLine,
     OutturnLine,
@@ -49,7 +53,11 @@ def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
     identifier = fields.binary("action", 32)
     row = read.books.row(Reorganisation, Reorganisation.key(identifier))
     if row is None:
-        raise NoView("unknown_record", "there is no such reorganisation")
+        why = "there is no such reorganisation; 'asset action list ASSET' shows a security's actions"
+        if (other := read.books.row(ActionRow, ActionRow.key(identifier))) is not None:
+            kind, asset = other.terms.kind.name.lower(), asset_text(other.terms.asset)
+            why = f"this action ({kind}) is not a reorganisation; 'asset action list {asset}' shows it"
+        raise NoView("unknown_record", why)
     terms, action = row.terms, require_action(read.books, identifier)
     options = tuple(
         OptionLine(
@@ -57,7 +65,7 @@ def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
         )
         for option, units in enumerate(row.elected, 1)
     )
-    needs = _amounts(read, _needs(read, row))
+    needs = _amounts(read, needs_of(read, row))
     return ReorganisationStatus(
         identifier, kind_of(terms), terms.asset, terms.by, terms.record_day, action.record_ms, terms.is_elective,
         options, needs, row.positions, _status(action, row), next_text(read, action, row),
@@ -106,10 +114,28 @@ def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
     """Return the terms, and what happens next or has happened."""
     terms, when = row.terms, time_text(end_ms := elections_end_ms(read.books, action))
     announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
-    states = {"announced": announced, "converting": "the register is closed", "lapsed": f"lapsed: {row.lapsed}"}
+    states = {"announced": announced, "converting": "the register is closed", "lapsed": LAPSED + row.lapsed}
     is_in_grace = action.status is ActionStatus.RECORDED and read.place.time_ms < end_ms
     state = f"the register is closed; {announced}" if is_in_grace else states.get(_status(action, row))
-    return terms_text(read, terms) + (f"; {state}" if state else "")
+    return terms_text(read, terms) + (f"; {state}" if state else "") + waiting_text(read, action)
+
+
+def waiting_text(read: Reading, action: ActionRow) -> str:
+    """Return a clause that says why an action is overdue; empty if it is not, or only lacks its issuer's money."""
+    books, identifier, now_ms = read.books, action.terms.id, read.place.time_ms
+    if action.record_ms > now_ms or action.status not in (ActionStatus.ANNOUNCED, ActionStatus.RECORDED):
+        return ""
+    stop = "the end of the market-wide stop" if current_stop(books) else ""
+    if action.status is ActionStatus.ANNOUNCED:
+        earlier = (f"the earlier action {each.hex()[:16]}" for each, _ in earlier_events(books, identifier, action))
+        why = " and ".join(filter(None, [next(earlier, ""), stop])) or "its scheduled task"
+    elif action.terms.kind is not ActionKind.REORGANISATION:
+        why = stop if action.pay_ms <= now_ms else ""
+    elif now_ms < elections_end_ms(books, action):
+        why = "the end of its grace period"
+    else:
+        why = "" if conversion_of(books, identifier) else stop or "other business in its securities"
+    return why and WAITS + why
 
 
 def _units(read: Reading, asset: bytes, units: int) -> str:
@@ -149,7 +175,7 @@ def _by_default(
     return found
 
 
-def _needs(read: Reading, row: Reorganisation) -> dict[bytes, int]:
+def needs_of(read: Reading, row: Reorganisation) -> dict[bytes, int]:
     if row.is_counted:
         return {each.asset: int.from_bytes(each.amount, "big") for each in row.needs}
     terms, tendered, needs = row.terms, sum(row.elected), Counter[bytes]()
@@ -180,7 +206,7 @@ def announced_reorganisations(read: Reading) -> Iterator[tuple[ActionRow, Reorga
             yield require_action(read.books, key[17:49]), row
 
 
-def _expected(
+def expected_outturns(
     read: Reading, terms: AnnounceReorganisation, account: bytes
 ) -> Iterator[tuple[int, int, Counter[bytes]]]:
     """Yield (option, units, outturns less the subscription money) of an account's elections, then of the rest."""
@@ -208,7 +234,7 @@ def outturns(read: Reading, fields: Fields) -> Outturns:
         for action, row in announced_reorganisations(read)
         for terms in [row.terms]
         for account in accounts
-        for option, units, found in _expected(read, terms, account)
+        for option, units, found in expected_outturns(read, terms, account)
     )  # fmt: skip
     return Outturns(*page_of(sorted(lines, key=_position), _position, cursor_of(fields)))
 
@@ -223,7 +249,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
         terms, end_ms = row.terms, elections_end_ms(read.books, action)
         title = f"{kind_of(terms).replace('_', ' ')} of {asset_text(terms.asset)}"
         for account in sorted(accounts) if terms.is_elective and read.place.time_ms < end_ms else ():
-            if [option for option, _, _ in _expected(read, terms, account)] == [0] and account != terms.by:
+            if [option for option, _, _ in expected_outturns(read, terms, account)] == [0] and account != terms.by:
                 what = f"{title}: {terms_text(read, terms)}; {_default_text(terms)}"
                 yield TaskLine("elect", terms.id, account, end_ms, what)
         if terms.by in accounts:
@@ -233,7 +259,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
 def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[TaskLine]:
     """Yield what the announcing account lacks, by asset."""
     terms = row.terms
-    for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | _needs(read, row)).items():
+    for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | needs_of(read, row)).items():
         has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
         if has < max(need, 1):
             lacks = _units(read, asset, need - has) if need else "cash for fractions in"
@@ -251,9 +277,9 @@ def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]
         terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
         is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)
         for account in accounts:
-            for _, _, found in _expected(read, terms, account):
+            for _, _, found in expected_outturns(read, terms, account):
                 for asset, amount in (+found).items():
                     yield CashFlow(asset, day, amount, "income", is_agreed)
         if terms.by in accounts:
-            for asset, need in _needs(read, row).items():
+            for asset, need in needs_of(read, row).items():
                 yield CashFlow(asset, day, _funding(read, terms, asset) - need, "issuer")

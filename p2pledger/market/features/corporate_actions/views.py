@@ -16,8 +16,9 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
-from p2pledger.market.features.corporate_actions.reorganisation_views import kind_of, next_text
+from p2pledger.market.features.corporate_actions.reorganisation_views import kind_of, next_text, waiting_text
 from p2pledger.market.features.corporate_actions.servicing import GRACE_MS
 from p2pledger.market.features.obligations.views import owed_to
 from p2pledger.market.features.settlement.indexes import MARKET_CLAIMS
@@ -79,7 +80,7 @@ def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
         row.paid_in,
         row.paid,
         row.holders,
-        _next(read, row) if changing is None else next_text(read, row, changing),
+        _next(read, row) + waiting_text(read, row) if changing is None else next_text(read, row, changing),
     )
 
 
@@ -135,7 +136,8 @@ def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
 def income(read: Reading, fields: Fields) -> Income:
     """List the income due to a party's accounts, next payment first, in at most 1,000 lines.
 
-    Before the record date ends, current holdings count. Income that trades pass on is listed for its recipient.
+    Before the record date ends, current holdings count, as earlier reorganisations will change them. Income that
+    trades pass on is listed for its recipient.
     """
     party = fields.binary("party", 32)
     accounts = read.accounts_for("the income of", party)
@@ -178,19 +180,22 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
             what = f"it was paid, and {read.called(claim.debtor)} has to pass it on"
             lines.append(_income_line(read, identifier, row, claim.creditor, claim.units, what))
     for identifier, row in unpaid_actions(read):
+        forecast = UnitsForecast(read, row)
         for account in accounts:
-            units = units_due(read, identifier, row, account) + passed[identifier, account]
+            units = units_due(read, forecast, row, account) + passed[identifier, account]
             if units > 0:
-                lines.append(_income_line(read, identifier, row, account, units, _next(read, row)))
+                note = ", on the units after earlier reorganisations" * bool(forecast.earlier)
+                what = _next(read, row) + note + waiting_text(read, row)
+                lines.append(_income_line(read, identifier, row, account, units, what))
     return lines
 
 
-def units_due(read: Reading, identifier: bytes, row: ActionRow, account: bytes) -> int:
+def units_due(read: Reading, forecast: UnitsForecast, row: ActionRow, account: bytes) -> int:
     """Return the units for which an account is still to be paid."""
-    written = read.books.row(Entitled, Entitled.key(identifier, account))
+    written = read.books.row(Entitled, Entitled.key(row.terms.id, account))
     if written is not None:
         return 0 if account <= row.paid_to else written.units
-    return 0 if account <= row.recorded_to else read.books.holding(row.terms.asset, account).total
+    return 0 if account <= row.recorded_to else forecast.held(account)
 
 
 def _income_line(read: Reading, identifier: bytes, row: ActionRow, account: bytes, units: int, what: str) -> IncomeLine:

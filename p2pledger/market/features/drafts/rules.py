@@ -175,7 +175,7 @@ class PostDraftRule:
         row = DraftRow(by, party, operation.salt, operation.operations, codes, expires_ms, asked, (0,) * len(asked))
         for converting in converting_assets(books):
             if names_asset(row, converting):
-                raise register_closed(converting)
+                raise register_closed(books, place, converting)
         _count(books, party, 1)
         for account in row.concerned:
             require_account(books, account)

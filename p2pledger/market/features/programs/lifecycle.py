@@ -69,7 +69,7 @@ def wake(books: Books, place: BlockContext, program: bytes) -> int:
     try:
         report = run_wake_up(books, place, program, row, b"", WAKE_UP_GAS)
         # Other tasks run on the old units after a record date, but a program could not tell that they are old.
-        require_none_closed(books)
+        require_none_closed(books, place)
     except Refused:  # Only the moment is wrong (``host.py``), so it is no failure.
         books.back_to(mark)
         set_wake_up(books, program, replace(row, due_ms=place.time_ms + _PAUSE_MS))

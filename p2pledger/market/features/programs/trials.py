@@ -70,7 +70,7 @@ def program_read(read: Reading, fields: Fields) -> ProgramRun:
             require_no_program(books, caller)
         message = core.evm.Message(address_of(caller or bytes(32)), address_of(program), data, MAX_GAS, is_static=True)
         report = run(Host(books, place, program, caller, 0, {}), place, "read", caller, message)
-        require_none_closed(books)
+        require_none_closed(books, place)
     except Refused as refusal:
         raise NoView(refusal.reason.title, refusal.rule or refusal.reason.sentence) from None
     if time_ms or not caller:
@@ -172,9 +172,9 @@ def _execute(books: Books, place: BlockContext, operation: RunningOperation) -> 
         try:
             RULES[type(operation)].execute(books, operation, place)
         except Refused:
-            require_none_closed(books)
+            require_none_closed(books, place)
             raise
-        require_none_closed(books)
+        require_none_closed(books, place)
     except Refused as refusal:
         return int(refusal.reason), refusal.rule
     return 0, ""

@@ -1,0 +1,82 @@
+"""The units on which an action will pay, once the reorganisations that precede it have taken effect."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.features.corporate_actions.event_order import earlier_events, event_position
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation, Step, require_reorganisation
+from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
+from p2pledger.market.features.corporate_actions.reorganisation_views import expected_outturns, needs_of
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
+
+
+class UnitsForecast:
+    """Converts present units by ``earlier``, the preceding reorganisations other than tenders with limits."""
+
+    def __init__(self, read: Reading, action: ActionRow) -> None:
+        self._read, self._asset, books = read, action.terms.asset, read.books
+        is_redemption = action.terms.kind is ActionKind.REDEMPTION
+        is_open = (is_redemption or action.status is ActionStatus.ANNOUNCED) and bool(involved_in(books, self._asset))
+        found: dict[bytes, ActionRow] = {}
+        # A redemption takes the units that exist at its payment time.
+        last = replace(action, record_ms=max(action.record_ms, action.pay_ms)) if is_redemption else action
+        waiting = [(action.terms.id, last)] if is_open else []
+        while waiting:
+            for identifier, other in earlier_events(books, *waiting.pop()):
+                if other.terms.kind is ActionKind.REORGANISATION and identifier not in found:
+                    found[identifier] = other
+                    waiting.append((identifier, other))
+        self.earlier: list[tuple[Reorganisation, Change | None]] = []
+        """Each with its effect on units without an election, if it has one."""
+        for identifier in sorted(found, key=lambda each: event_position(books, each, found[each])):
+            row = require_reorganisation(books, identifier)
+            terms = row.terms
+            has_limits = terms.kind is ReorganisationKind.TENDER and bool(terms.units or terms.min_units)
+            if row.step <= Step.CONVERT_POSITIONS and not row.lapsed and not has_limits:
+                supply = row.circulating or circulating(books, terms.asset)
+                self.earlier.append((row, Change(books, terms, supply) if terms.is_mandatory else None))
+
+    def held(self, account: bytes) -> int:
+        """Return what an account will hold."""
+        read, gained = self._read, Counter[bytes]()
+        for row, change in self.earlier:
+            terms = row.terms
+            if row.step is Step.CONVERT_POSITIONS and account <= row.after[:32]:
+                continue
+            _convert(gained, change)
+            for _, units, outturns in expected_outturns(read, terms, account):
+                gained[terms.asset] -= units
+                gained.update(outturns)
+            if account == terms.by and row.step < Step.SETTLE_ELECTIONS:
+                gained.subtract(needs_of(read, row))
+                gained[terms.asset] += sum(row.elected) * (terms.kind is ReorganisationKind.TENDER)
+        return min(max(read.books.holding(self._asset, account).total + gained[self._asset], 0), U64_MAX)
+
+    def traded(self, asset: bytes, units: int) -> int:
+        """Return what a claim to so many units of any asset will have become."""
+        amounts = Counter({asset: units})
+        for _, change in self.earlier:
+            _convert(amounts, change)
+        return amounts[self._asset]
+
+    def supply(self) -> int:
+        """Return the units that will circulate. Outturns exist already, and a tender only changes the holder."""
+        units = circulating(self._read.books, self._asset)
+        for row, change in self.earlier:
+            if row.terms.asset == self._asset and row.terms.kind is not ReorganisationKind.TENDER:
+                units = max((row.circulating or units) - sum(row.elected), 0)
+                units = change.units(units) if change else units
+        return units
+
+
+def _convert(amounts: Counter[bytes], change: Change | None) -> None:
+    if change and (units := amounts.pop(change.asset, 0)):
+        amounts.update({asset: each if units > 0 else -each for asset, each in change.outturn(abs(units)).items()})

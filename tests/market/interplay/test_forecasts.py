@@ -1,0 +1,96 @@
+"""Views and refusals tell what will be paid after earlier reorganisations, and why an action waits."""
+
+import pytest
+
+from p2pledger.market.conditions.reorganisations import register_closed
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
+from p2pledger.market.reading.access import NoView
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.reorganisations import Elect
+from p2pledger.primitives.responses.reorganisations import ReorganisationStatus, status_text
+from p2pledger.primitives.responses.views import Actions, Income
+from tests.market.interplay.delays import funded, run_to
+from tests.market.interplay.test_event_order import ALICE, CONVERSION, MERGER, market, trade
+from tests.market.market_world import BOND, CASH, SHARE, account, founded
+from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, terms_of
+from tests.market.test_ballots import ask
+from tests.market.test_cash_ladder import assert_paid_as_foreseen, foreseen
+from tests.market.test_stop import stopped
+from tests.market.trading import TODAY, at
+
+
+def income(world, name):
+    return sum(line.amount for line in ask(world, name, Income, "income", account(name)).lines)
+
+
+def listed(world, asset):
+    [line] = ask(world, "alice", Actions, "actions", asset).lines
+    return line.status, status_text(line.status, line.next), line.next
+
+
+@pytest.mark.parametrize(("split_days", "units"), [(0, 2_000), (1, 1_000)])
+def test_a_dividend_is_forecast_on_the_units_of_its_record_date_in_every_block(split_days, units):
+    world = market(due_per_block=2)
+    split = announce(world, MANDATORY["split"], days=split_days)
+    funded(world, SHARE, TODAY + 1, funding=0)
+    while require_reorganisation(world.books, split.id).step < Step.ENDED:
+        assert (income(world, "alice"), income(world, "carol")) == (5 * units, 5 * units)
+        assert foreseen(world, "issuer", "issuer") == {2: -10 * units}
+        world.wait_until(max(next_work_ms(world.version), world.now_ms + 1))
+    assert income(world, "alice") == 5 * units
+
+
+@pytest.mark.parametrize("settle_days", [1, 4])
+def test_the_ladder_follows_holdings_and_trades_through_a_merger_and_a_split(settle_days):
+    world = market()
+    trade(world, SHARE, 100, TODAY + settle_days)
+    announce(world, MERGER)
+    announce(world, terms_of(Kind.SPLIT, outturn(NEW_SHARE, 3), asset=NEW_SHARE), days=1)
+    funded(world, NEW_SHARE, TODAY + 2, amount=1, funding=3_000_000)
+    assert (income(world, "alice"), income(world, "issuer")) == (3_000, 3 * 998_000)
+    days = assert_paid_as_foreseen(world, 9, "alice", "bob", "issuer")
+    assert [sum(days[name].values()) for name in ("alice", "bob")] == [2_700, 300]
+
+
+@pytest.mark.parametrize(("conversion_days", "redeemed"), [(0, 600), (1, 600), (4, 1_000)])
+def test_elected_bonds_are_not_forecast_to_be_redeemed(conversion_days, redeemed):
+    world = market()
+    conversion = announce(world, CONVERSION, days=conversion_days)
+    funded(world, BOND, TODAY + 1, ActionKind.REDEMPTION, amount=100, funding=200_000)
+    world.do(Elect(ALICE, conversion.id, BOND, 400), "alice")
+    before, due = world.free("alice", CASH), 100 * redeemed
+    assert income(world, "alice") == sum(foreseen(world, "alice").values()) == due
+    assert sum(foreseen(world, "issuer").values()) == 100_000 - due
+    run_to(world, at(TODAY + 9))
+    assert world.free("alice", CASH) - before == due
+
+
+def test_actions_that_a_stop_delays_say_what_they_wait_for():
+    world = market()
+    merger, dividend = announce(world, MERGER), funded(world, NEW_SHARE, TODAY + 1)
+    stopped(world, at(TODAY + 3))
+    run_to(world, at(TODAY + 2, 9))
+    shown = ask(world, "alice", ReorganisationStatus, "reorganisation", merger.id)
+    assert (shown.status, status_text(shown.status, shown.next)) == ("converting", "waiting")
+    assert shown.next.endswith("it waits for the end of the market-wide stop")
+    *statuses, why = listed(world, NEW_SHARE)
+    assert statuses == ["announced", "waiting"]
+    assert f"it waits for the earlier action {merger.id.hex()[:16]}" in why
+    for asset, action in ((SHARE, merger), (NEW_SHARE, dividend)):
+        text = str(register_closed(world.books, world.place, asset))
+        assert action.id.hex()[:16] in text
+        assert "send the transaction again later" in text
+        assert ("being reorganised" in text) == (asset == SHARE)
+    with pytest.raises(NoView, match=r"dividend.*asset action list US5949181045@CSDC"):
+        ask(world, "alice", ReorganisationStatus, "reorganisation", dividend.id)
+
+
+def test_version_5_keeps_its_refusal_and_a_lapsed_merger_is_listed_as_lapsed():
+    world = founded(rules_version=5)
+    announce(world, MANDATORY["cash_merger"])
+    stopped(world, at(TODAY + 1, 9))
+    run_to(world, at(TODAY + 1, 8))
+    assert str(register_closed(world.books, world.place, SHARE)).endswith("US0378331005@CSDC is being reorganised")
+    run_to(world, at(TODAY + 3))
+    assert listed(world, SHARE)[:2] == ("withdrawn", "lapsed")
