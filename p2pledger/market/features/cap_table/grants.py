@@ -429,7 +429,7 @@ class ExerciseOptionsRule:
             raise Refused(Reason.TERMS_DIFFER, "the exercise price or its currency")
         if quantity > row.exercisable(exercise_day(books, place, asset)):
             if quantity <= row.exercisable(journal.day):  # They have vested after the record date.
-                raise register_closed(asset)
+                raise register_closed(books, place, asset)
             raise Refused(Reason.NOT_EXERCISABLE, f"vesting of {operation.grant}")
         require_asset(books, asset)
         reconcile(journal, asset, holder, books.holding(asset, holder).total)
