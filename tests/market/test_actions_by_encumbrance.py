@@ -247,6 +247,7 @@ OUTSIDE_THE_TABLES = {
     "payment": "holds money only",
     "earmark": "needs two ledgers: cross_ledger/test_corporate_actions.py has every action",
     "rscoin": "holds money only",
+    "obligation": "holds money only",
     "corporate action": "ends before a security that it pays is reorganised",
 }
 

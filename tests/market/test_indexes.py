@@ -23,6 +23,7 @@ from p2pledger.market.reading.indexes import IndexCount, IndexPage, IndexProgres
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.parties import IssueClaim
 from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
 from tests.market.market_world import BOND, CASH, SHARE, account
@@ -73,6 +74,8 @@ def arguments_of(name, own):
         return (0,)
     if name.startswith("program_"):
         known["operation"] = encode(CallProgram(DAVE, ALICE).values())
+    if name == "present_terms":
+        known["amendment"] = encode(IssueClaim(DAVE, ALICE, "country").values())
     return tuple(
         known.get(each.name, 0 if each.name in numbers else b"" if each.name == "after" else DAVE)
         for each in ARGUMENTS[name]
