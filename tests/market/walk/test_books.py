@@ -52,12 +52,17 @@ from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
 
+
+def _buyer_short_for_a_day(episode):
+    episode.run_short(episode.parties[0], episode.at(0, 9), episode.at(1, 15))
+
+
 CASES = [
     (Gate.EXPIRED_ORDERS_YIELD, clawback, [backlog], 1, "a rule failed"),
     (Gate.CLAIMS_NEVER_LAPSE, income, [], 3, "missed the entitled party"),
     (Gate.UNFUNDED_INCOME_IS_OWED, income, [], 1, "neither paid nor owed"),
     (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, loan, [shortage], 0, "a loan vanished"),
-    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [shortage], 2928, "was fined although it was never late"),
+    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [_buyer_short_for_a_day], 2928, "was fined although it was never late"),
     (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [], 0, "defaulted although no side was at fault"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [quarantine], 0, "fined although an asset was in quarantine"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [outage], 0, "fined although the network was down"),
@@ -102,7 +107,7 @@ def _blaming_the_other_leg(leg_from):
 
 
 def _without_interest(outstanding):
-    return lambda books, row, contract, today, rate_day: outstanding(books, row, contract, 0, rate_day)
+    return lambda books, place, row, contract, today, rate_day: outstanding(books, place, row, contract, 0, rate_day)
 
 
 def _forgetting_the_principal(set_off):
@@ -115,7 +120,7 @@ def _forgetting_the_principal(set_off):
 
 
 def _doing_nothing(_):
-    return lambda *_: None
+    return lambda *_, **__: None
 
 
 PLANTED = [
