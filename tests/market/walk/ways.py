@@ -348,10 +348,10 @@ class _Walked:
     def _holders_paid(self, identifier: bytes) -> None:
         """Who is written down is paid; where the record day ends in the same block, who holds the asset then."""
         now = self.after.row(ActionRow, ActionRow.key(identifier))
-        assert now is not None
         row = self.before.row(ActionRow, ActionRow.key(identifier)) or replace(now, paid_in=0)
-        if row.is_for_vote:
+        if row.is_for_vote:  # It pays nothing, and its ballot may have removed it in this block.
             return
+        assert now is not None
         self.found.leave(row.terms.money, row.terms.by, PAID_IN, row.paid_in, identifier)
         written = [row_key[33:65] for row_key, _ in self.before.rows(Entitled, Entitled.prefix(identifier))]
         holders = [account for asset, account, _, _ in self.spots if asset == row.terms.asset]
