@@ -10,11 +10,12 @@ from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange.rows import Stage, Uncrossing
 from p2pledger.market.features.exchange.uncrossing import MAX_ROUNDS
 from p2pledger.market.holdings.movement import MovedInBulk
-from p2pledger.primitives.market.trading import TimeInForce
+from p2pledger.primitives.market.trading import BookPhase, PhaseChange, TimeInForce
 from tests.market.exchange.flow import Flow, HugeFlow, TroubledFlow
-from tests.market.exchange.venue import BOOK, FEN, ask, bid, cancel, enter, listed, outcome_of, phase
-from tests.market.market_world import in_bulk
+from tests.market.exchange.venue import BOOK, FEN, ask, bid, book, cancel, enter, listed, outcome_of, phase, run
+from tests.market.market_world import CASH, founded, in_bulk
 from tests.market.small_market import altered
+from tests.market.trading import TODAY, at, calendar
 from tests.sizes import sized
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves trading to Python")
@@ -52,6 +53,18 @@ def test_unusual_flow_has_the_results_of_python(kind, refusal, monkeypatch):
     seen = run_flows(kind, monkeypatch)
     assert all(seen[each] for each in (refusal, "bad_trading_order", "not_permitted", "steps_in_core"))
     assert 0 < seen["in_python"] < seen["transactions"] / 2
+
+
+def test_a_book_with_a_timetable_trades_in_the_core():
+    world = founded()
+    world.do(calendar(), "operator")
+    hours = PhaseChange(570, BookPhase.CONTINUOUS), PhaseChange(900, BookPhase.CLOSED)
+    listed(world, calendar="TARGET", timetable=hours)
+    world.wait_until(at(TODAY, 10))
+    run(world)
+    assert book(world).row.closes_ms == at(TODAY, 15)
+    assert all(in_bulk(world, *each) for each in ((ask("alice", 10, 100), "alice"), (bid("bob", 10, 100), "bob")))
+    assert world.free("alice", CASH) > 50_000
 
 
 def test_a_late_cancellation_is_refused_by_name_in_the_core():

@@ -135,17 +135,16 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
     uint8_t key[P2L_BOOK_KEY];
     struct p2l_span row;
     struct p2l_reader reader;
-    int has_close;
+    uint64_t count, version;
     p2l_book_key(key, EXCHANGE_BOOK, id, NULL);
     if (!p2l_state_get(state, ORDER_BOOKS, key, &row))
         return 0;
     memcpy(terms->id, id, 32);
     reader = p2l_reader_over(row);
     terms->closes_ms = 0;
-    has_close = p2l_read_versioned(&reader, 2 + TRADING_BOOK_FIELDS);
-    if (!has_close)
-        reader = p2l_reader_over(row);
-    return (has_close || p2l_read_versioned(&reader, 1 + TRADING_BOOK_FIELDS)) && read_copy(&reader, terms->venue, 32) &&
+    /* Version 2 of the row has one more field. */
+    return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && (version == 1 || version == 2) &&
+           count == version + TRADING_BOOK_FIELDS && read_copy(&reader, terms->venue, 32) &&
            read_copy(&reader, terms->security, 16) && read_copy(&reader, terms->money, 16) &&
            p2l_read_uint(&reader, &terms->tick) && p2l_read_uint(&reader, &terms->lot) &&
            p2l_read_uint(&reader, &terms->buy_lot) && p2l_read_uint(&reader, &terms->tick_value) &&
@@ -154,7 +153,7 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
            read_switch(&reader, &terms->members_only) && p2l_read_uint(&reader, &terms->phase) &&
            read_switch(&reader, &terms->is_halted) && read_switch(&reader, &terms->must_close) &&
            p2l_read_uint(&reader, &terms->price_limit) && terms->tick != 0 && terms->lot != 0 &&
-           terms->phase <= BOOK_DELISTED && (!has_close || read_close(&reader, &terms->closes_ms));
+           terms->phase <= BOOK_DELISTED && (version == 1 || read_close(&reader, &terms->closes_ms));
 }
 
 uint64_t p2l_book_value(const struct p2l_book_terms *terms, uint64_t quantity, uint64_t price)
