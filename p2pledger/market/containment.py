@@ -17,7 +17,8 @@ Neither the class of an error, its text nor its position enters the state: these
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from traceback import format_exception_only, walk_stack, walk_tb
 from types import ModuleType
 from typing import Final
@@ -88,6 +89,16 @@ def is_compiled(branch: core.Branch) -> bool:
 def is_rule_fault(error: Exception) -> bool:
     """Return whether the error follows from the state and the executed item alone."""
     return isinstance(error, _RULE_ERRORS) and not has_local_cause(error)
+
+
+@contextmanager
+def suppress_rule_errors(is_expected: Callable[[Exception], bool]) -> Iterator[None]:
+    """Suppress an expected refusal or fault. An error that other nodes may not have is always raised."""
+    try:
+        yield
+    except Exception as error:
+        if not ((isinstance(error, Refused) or is_rule_fault(error)) and is_expected(error)):
+            raise
 
 
 def has_local_cause(error: Exception) -> bool:

@@ -40,7 +40,7 @@ from p2pledger.market.conditions.reorganisations import (
     old_units_until_ms,
 )
 from p2pledger.market.conditions.retired import missing, require_not_retired
-from p2pledger.market.containment import is_rule_fault
+from p2pledger.market.containment import suppress_rule_errors
 from p2pledger.market.feature import Catalogue
 from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
@@ -170,12 +170,13 @@ def _apply_or_defer(
     visits_all = not order.asset and (order.takes or not order.catches_later)
     left_out = converting_among(books, dict(holdings_in(books, order))) if visits_all else b""
     mark = books.mark()
-    try:
+
+    def is_due_to_conversion(error: Exception) -> bool:
+        has_no_others = bool(left_out) and isinstance(error, Refused) and error.reason is Reason.ORDER_SHORT
+        return has_no_others or must_wait(books)
+
+    with suppress_rule_errors(is_due_to_conversion):
         _apply(catalogue, books, place, identifier, order, left_out)
-    except Exception as error:
-        has_no_others = left_out and isinstance(error, Refused) and error.reason is Reason.ORDER_SHORT
-        if not has_no_others and not ((isinstance(error, Refused) or is_rule_fault(error)) and must_wait(books)):
-            raise
     if must_wait(books):
         books.back_to(mark)
         _defer(books, place, identifier, order)
