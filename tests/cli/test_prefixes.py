@@ -50,4 +50,4 @@ def test_parties_and_assets_are_listed(p2pledger: Command, place: Place) -> None
 
 def test_help_gives_the_meaning_and_the_default_of_a_field(p2pledger: Command) -> None:
     assert "Required: the deadline" in " ".join(p2pledger("account", "escrow", "open", "--help").data.split())
-    assert "Default: 5%." in " ".join(p2pledger("repo", "agree-terms", "--help").data.split())
+    assert "Kept if omitted; at first: 5%." in " ".join(p2pledger("repo", "agree-terms", "--help").data.split())

@@ -20,6 +20,7 @@ from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.repo.feature import REPO
+from p2pledger.market.features.repo.rows import RepoRow
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
@@ -182,6 +183,12 @@ def check_end(world, case, action):
         assert [row.amount for row in debts] == [
             LOAN - (outturn + income)[CASH] - is_priced * (outturn[SHARE] + outturn[NEW_SHARE])
         ]
+        return
+    if (case.name, action) == ("title_transfer", "lapse_of_rights"):
+        # The buyer owes the rights' value at the agreed publisher's price of 10.00, which is more than it has.
+        repo = world.row(RepoRow, RepoRow.key(case.id))
+        assert (repo.collateral, repo.delay.short) == ({CASH: UNITS * 1_000}, (case.other,))
+        assert found == [units(cash=MONEY + LOAN), units(cash=MONEY - LOAN)]
         return
     gets_outturn, gets_income, paid = FATES.get(case.name, (OWNER, OWNER, 0))
     if case.name == "forward_starting_repo" and action in ("lapse_of_rights", "redemption"):

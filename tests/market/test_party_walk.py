@@ -235,6 +235,9 @@ BEYOND = {
     # They need a restricted share: restrictions/.
     ("allocate", "transfer_restricted"),
     ("register_account", "transfer_restricted"),
+    # They need a mirror that becomes native: interplay/test_limits_miss_second_register.py.
+    ("describe", "above_authorised"),
+    ("describe", "transfer_restricted"),
     # Only an expelled keeper is refused: governance/test_latecomers.py.
     ("revoke_claim", "expelled"),
     # It needs a party with 256 accounts under a partial freeze: test_bounded_orders.py.

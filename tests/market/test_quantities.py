@@ -27,6 +27,7 @@ REASONS = {
     },
     "it counts the units of a past time, and its readers convert them": {
         "settlement": "FormerLeg LateLeg",
+        "orders": "DeferredOrder",
         "offerings": "OfferingRow CampaignRow Subscription",
         "corporate actions": "Reorganised",
     },

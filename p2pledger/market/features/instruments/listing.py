@@ -53,8 +53,8 @@ class DescribeRule:
                 currency, name and dates; an issue size not below the outstanding units (in all registers, for a native
                 security); a ticker and a name that cannot be confused with another instrument's
     changes     the description; the flags INACTIVE and PERMISSIONED; the ticker and name are reserved
-    refuses     (unknown_asset), not_permitted, bad_description, above_issue_size, looks_alike; for a mirror that
-                becomes native, above_authorised and transfer_restricted
+    refuses     (unknown_asset), not_permitted, bad_description, above_issue_size, looks_alike, above_authorised,
+                transfer_restricted (the last two for a mirror that becomes native)
     """
 
     def must_sign(self, books: Books, operation: Describe) -> Iterator[bytes]:
