@@ -11,7 +11,8 @@ from heapq import heappop, heappush
 from math import ceil
 from typing import Final
 
-from p2pledger.market.features.cap_table.grants import EXPIRED, GrantRow, grant_id, grant_of
+from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
+from p2pledger.market.features.cap_table.grants import EXPIRED
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import GrantSplit

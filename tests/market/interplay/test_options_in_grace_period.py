@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.cap_table import reorganisation
+from p2pledger.market.conditions import options
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetShareClass
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
@@ -115,7 +115,7 @@ def test_the_announcer_is_told_one_figure_which_suffices(is_in_grace):
 
 
 def test_grants_beyond_the_limit_of_the_forecast_count_in_full(monkeypatch):
-    monkeypatch.setattr(reorganisation, "_MAX_FORECAST", 0)
+    monkeypatch.setattr(options, "_MAX_FORECAST", 0)
     world, terms = announced(CASH_MERGER)
     (needs,) = view(world, ReorganisationStatus, "reorganisation", terms.id).needs
     assert needs.amount == "32000.00"

@@ -13,7 +13,7 @@ from fractions import Fraction
 from math import prod
 
 from p2pledger.market.conditions.custody import beneficiaries_of
-from p2pledger.market.features.cap_table.grants import GrantRow
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.overview.views import view
 from p2pledger.primitives.responses.ballots import Ballots

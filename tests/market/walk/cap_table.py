@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from p2pledger.market.conditions.certificates import CompanyRow, HolderRow, class_of
+from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.features.cap_table.classes import pools_of
-from p2pledger.market.features.cap_table.grants import GrantRow, grant_id, grant_of
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market.buckets import Bucket

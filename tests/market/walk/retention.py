@@ -16,11 +16,11 @@ from p2pledger.market.conditions.certificates import CertificateRow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim
 from p2pledger.market.conditions.markets import MarketRow, market_key_of
 from p2pledger.market.conditions.needed import needed
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.published import PublishedValue
 from p2pledger.market.conditions.retired import RetiredIds, horizon_day
 from p2pledger.market.features.ballots.rows import VoteRow
-from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.corporate_actions.bonds import BondRow
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+from p2pledger.market.conditions.options import grant_of
 from p2pledger.market.feature import DecisionKind, Explorer, Viewer
-from p2pledger.market.features.cap_table.grants import grant_of
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.cap_table import GrantLine

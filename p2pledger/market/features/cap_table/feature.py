@@ -14,11 +14,11 @@ from p2pledger.market.conditions.certificates import (
     GrantOfClass,
     HolderRow,
 )
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Feature, NotApplicable, Retention, View
 from p2pledger.market.features.cap_table import classes, grants, history, views
 from p2pledger.market.features.cap_table.explorer import EXPLORER
-from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.cap_table.invariants import check_cap_tables
 from p2pledger.market.features.cap_table.reorganisation import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind

@@ -24,7 +24,6 @@ from p2pledger.market.conditions.certificates import (
     GrantOfClass,
     Journal,
     certify,
-    label_id,
     make_room,
     put_class,
     reconcile,
@@ -33,6 +32,7 @@ from p2pledger.market.conditions.certificates import (
 )
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms, register_closed
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.features.cap_table.classes import PoolRow, journal_for, pool_key, require_pool_covers
@@ -52,7 +52,7 @@ from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
 from p2pledger.primitives.market.cap_table_events import GrantSplit, NewCertificate, Occasion
 from p2pledger.primitives.market.instruments import currency_is_valid
-from p2pledger.primitives.market.vesting import LAST_DAY, Instalment, Step, Trigger
+from p2pledger.primitives.market.vesting import LAST_DAY, Step, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -65,87 +65,11 @@ _IMPORT_DAYS: Final = 30
 
 
 @dataclass(frozen=True, slots=True)
-class GrantRow(PartRow):
-    """By ``grant_id``: the terms as granted, and the price and quantities after all splits.
-
-    ``share``: the smallest units of one share. ``events``: the conditions that were recorded, with their days.
-    ``grace_day``: the last day of exercise, if a stop or a reorganisation has moved it. Nothing vests meanwhile.
-    """
-
-    table: ClassVar[Table] = Table.ISSUER_SERVICES
-    kind: ClassVar[int] = 76
-
-    company: bytes
-    terms: GrantOptions
-    day: int
-    share: int
-    price: int
-    outstanding: int
-    exercised: int = 0
-    cancelled: int = 0
-    accelerated: int = 0
-    events: tuple[tuple[str, int], ...] = ()
-    ended_ms: int = 0
-    grace_day: int = 0
-
-    @property
-    def id(self) -> bytes:
-        return grant_id(self.company, self.terms.grant)
-
-    @property
-    def quantity(self) -> int:
-        return self.outstanding + self.exercised + self.cancelled
-
-    @property
-    def last_day(self) -> int:
-        """The last day of exercise; 0 if it never expires."""
-        return self.grace_day or self.terms.expiry_day
-
-    @property
-    def expiry_ms(self) -> int:
-        """The first moment after its last day; 0 if it never expires."""
-        return self.last_day and (self.last_day + 1) * DAY_MS
-
-    def path(self) -> list[Step]:
-        terms = self.terms
-        return list(vesting.path_of(terms.conditions, terms.quantity, terms.start_day, dict(self.events)))
-
-    def instalments(self) -> list[Instalment]:
-        """Return the schedule in today's shares, before accelerations and cancellations."""
-        terms, found, granted, vested = self.terms, [], 0, 0
-        if not terms.conditions:
-            return [Instalment(self.day, self.quantity)]
-        for day, quantity in vesting.instalments(self.path(), terms.quantity, terms.allocation, self.share):
-            granted += quantity
-            if (total := granted * self.quantity // terms.quantity) > vested:
-                found.append(Instalment(day, total - vested))
-                vested = total
-        return found
-
-    def vested(self, day: int) -> int:
-        """Return the options that have vested by the end of a day, including the exercised ones."""
-        day = min(day, self.terms.expiry_day) if self.grace_day else day
-        scheduled = sum(each.quantity for each in self.instalments() if each.day <= day)
-        return min(scheduled + self.accelerated, self.quantity - self.cancelled)
-
-    def exercisable(self, day: int) -> int:
-        return 0 if 0 < self.last_day < day else max(0, self.vested(day) - self.exercised)
-
-
-@dataclass(frozen=True, slots=True)
 class GrantOfHolder(PartRow):
     """The same by holder, the last day of exercise, and ``grant_id``."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 78
-
-
-def grant_id(company: bytes, label: str) -> bytes:
-    return label_id(GrantRow, company, label)
-
-
-def grant_of(books: Books, identifier: bytes) -> GrantRow | None:
-    return books.row(GrantRow, GrantRow.key(identifier))
 
 
 def look_ups(row: GrantRow) -> tuple[bytes, bytes]:

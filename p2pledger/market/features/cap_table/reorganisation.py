@@ -15,16 +15,14 @@ get the outturns that are not assumed, less the exercise price, if the cash amon
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from fractions import Fraction
 from hashlib import sha256
-from itertools import islice
 from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
 from p2pledger.market.conditions.certificates import (
     ClassRow,
     GrantOfClass,
@@ -38,12 +36,12 @@ from p2pledger.market.conditions.certificates import (
     require_class,
 )
 from p2pledger.market.conditions.corporate_actions import require_action
+from p2pledger.market.conditions.options import GrantRow, assumed_in, grant_id, grant_of, payout, vested_at_merger
 from p2pledger.market.conditions.reorganisations import Change, Closure, Credit, Term
 from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.feature import Busy, Follower, Stage
 from p2pledger.market.features.cap_table import grants
 from p2pledger.market.features.cap_table.classes import pools_of
-from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.cap_table.history import apply_event
 from p2pledger.market.features.corporate_actions.positions import free_position, pay_credits
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
@@ -60,13 +58,10 @@ from p2pledger.primitives.market.cap_table import (
 from p2pledger.primitives.market.cap_table_events import Event, GrantSplit, NewCertificate, Occasion, Split
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.primitives.text.prices import PRICE_SCALE
 
 NOTICE_DAYS: Final = 10
 _MAX_ROUNDING: Final = Fraction(1, 100)
 """The part of a grant that a merger into fewer shares may round away without notice."""
-_MAX_FORECAST: Final = 1_000
-"""The grants that the forecast of a merger's payouts reads."""
 
 
 def _record(journal: Journal, event: Event) -> None:
@@ -84,14 +79,6 @@ def _split_terms(journal: Journal, asset: bytes, ratio: Fraction) -> Iterator[Se
             after = replace(after, numerator=conversion.numerator, denominator=conversion.denominator)
         if after != terms:
             yield after
-
-
-def _assumed_in(books: Books, change: Change, company: bytes) -> Term | None:
-    """Return the outturn into which options convert."""
-    for part in change.parts:
-        if (row := class_of(books, part.asset)) and row.company in (company, change.terms.by):
-            return part
-    return None
 
 
 def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: ClassRow) -> None:
@@ -115,7 +102,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
         ]
         require_room(max(numbers), 0)
     elif not change.kept and row.options:
-        part = _assumed_in(books, change, row.company)
+        part = assumed_in(books, change, row.company)
         if part is not None:
             require_authorised(books, place, part.asset, int(row.options * part.ratio))
             require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
@@ -138,46 +125,9 @@ def _per_share(part: Term) -> Fraction:
     return Fraction(part.outturn.new, 10**8 * part.outturn.old)
 
 
-def _vested(books: Books, change: Change, row: GrantRow) -> int:
-    """Return the options that can be exercised at the end of the record date, and have not expired with it."""
-    record_ms = require_action(books, change.id).record_ms
-    return 0 if 0 < row.expiry_ms <= record_ms else row.exercisable((record_ms - 1) // DAY_MS)
-
-
-def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
-    """Return what a merger pays for a grant's vested options. It is empty unless cash covers their exercise price."""
-    units, assumed = _vested(books, change, row), _assumed_in(books, change, row.company)
-    unpaid, credits = Fraction(units * row.price, row.share * PRICE_SCALE), []
-    for credit in change.credits(units)[1:]:
-        if assumed is None or (credit.fraction_of or credit).asset != assumed.asset:
-            scale = 10 ** require_asset(books, credit.asset).decimals
-            withheld = min(credit.amount, ceil(unpaid * scale)) if credit.asset[:12] == row.terms.money[:12] else 0
-            unpaid = max(Fraction(0), unpaid - Fraction(withheld, scale))
-            credits.append(credit._replace(amount=credit.amount - withheld))
-    return [] if unpaid else [credit for credit in credits if credit.amount]
-
-
-def forecast_payouts(books: Books, change: Change) -> Counter[bytes]:
-    """Return the sum of ``payout``. Options beyond the limit count as vested and free, so that it always suffices."""
-    found, sums = Counter[bytes](), class_of(books, change.asset)
-    if change.kept or sums is None:
-        return found
-    unread, assumed = sums.options, _assumed_in(books, change, sums.company)
-    for key, _ in islice(books.rows(GrantOfClass, GrantOfClass.prefix(change.asset)), _MAX_FORECAST):
-        if (row := grants.grant_of(books, key[17:49])) is not None:
-            unread -= row.outstanding
-            for credit in payout(books, change, row):
-                found[credit.asset] += credit.amount
-    for part in change.parts:
-        if part is not assumed:
-            found[part.asset] += int(unread * part.ratio)
-            found[change.terms.money] += int(unread * part.fraction_price) * (part.ratio.denominator > 1)
-    return +found
-
-
 def _count_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
-    if not change.kept and (row := grants.grant_of(books, key[17:49])) is not None:
-        part = _assumed_in(books, change, row.company)
+    if not change.kept and (row := grant_of(books, key[17:49])) is not None:
+        part = assumed_in(books, change, row.company)
         assumed = row.outstanding * part.ratio if part is not None and part.ratio < 1 else 0
         if assumed % 1 > assumed * _MAX_ROUNDING:
             _require_notice(books, change)
@@ -205,7 +155,7 @@ def _restate_holder(books: Books, place: BlockContext, change: Change, key: byte
 
 
 def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes, _: GrantOfClass) -> None:
-    row = grants.grant_of(books, key[17:49])
+    row = grant_of(books, key[17:49])
     assert row is not None, "an open grant has its row"
     journal, is_ordered = Journal.today(books, place, row.company), place.has(Gate.EVENTS_IN_DATE_ORDER)
     if is_ordered and require_action(books, change.id).record_ms < row.expiry_ms <= place.time_ms:
@@ -213,10 +163,10 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
     if change.is_rescaling:
         _record(journal, GrantSplit(change.asset, row.terms.grant, *change.kept.as_integer_ratio()))
     elif not change.kept:
-        part = _assumed_in(books, change, row.company)
+        part = assumed_in(books, change, row.company)
         is_counted = require_reorganisation(books, change.id).cancels_last
         if credits := payout(books, change, row) if is_counted else []:
-            position = free_position(row.terms.holder, _vested(books, change, row))
+            position = free_position(row.terms.holder, vested_at_merger(books, change, row))
             pay_credits(books, place, change, position, [Credit(change.asset, 0), *credits])
         successor = "" if part is None else _assume(journal, change, part, _at_expiry(row) if is_ordered else row)
         reason = "paid out in a merger" if credits else "merger"
@@ -239,7 +189,7 @@ def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:
     if not outstanding or 0 < row.last_day < old.day or terms.holder == journal.company:
         return ""
     label, quantity = terms.grant, outstanding + exercised + cancelled
-    if grants.grant_of(books, identifier := grants.grant_id(journal.company, label)) or is_retired(books, identifier):
+    if grant_of(books, identifier := grant_id(journal.company, label)) or is_retired(books, identifier):
         suffix = sha256(row.id + old.time_ms.to_bytes(8, "big")).hexdigest()[:8]
         label = f"{label.encode()[:39].decode(errors='ignore')}/{suffix}"
     cash = sum(_per_share(each) for each in change.parts if terms.money and each.asset[:12] == terms.money[:12])

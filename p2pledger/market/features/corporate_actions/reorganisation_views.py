@@ -9,9 +9,9 @@ from typing import Final
 
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.options import forecast_payouts
 from p2pledger.market.conditions.reorganisations import Change, Involved, conversion_of
 from p2pledger.market.feature import CashFlow
-from p2pledger.market.features.cap_table.reorganisation import forecast_payouts
 from p2pledger.market.features.corporate_actions.event_order import earlier_events, elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Margin, Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (

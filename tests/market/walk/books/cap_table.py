@@ -9,9 +9,9 @@ from math import ceil
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
 from p2pledger.market.conditions.instruments import instrument_of, is_mirror
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure
-from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting

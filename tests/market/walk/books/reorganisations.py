@@ -20,8 +20,8 @@ from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, Holdi
 from p2pledger.market.conditions.certificates import ClassRow
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.custody import Beneficiary
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.postings import PostingRow
-from p2pledger.market.features.cap_table.grants import GrantRow
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation, Step
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.offerings.rows import OfferingRow
