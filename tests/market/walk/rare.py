@@ -77,6 +77,11 @@ def _trade(room: Room) -> instructions.Instruct:
     return instruct("alice", dvp(), "bob", trade_day=room.today, settle_day=room.today + 1, salted=room.salt())
 
 
+def _many_trades(room: Room) -> list[Operation]:
+    made, height = _trade(room), room.stage.height
+    return [replace(made, salt=bytes((1, number)) + height.to_bytes(14, "big")) for number in range(100)]
+
+
 def _locked(room: Room) -> list[Operation]:
     made = _trade(room)
     return [made, instructions.Affirm(made.id, BOB, made.digest), instructions.LockInstruction(made.id, ALICE)]
@@ -175,6 +180,7 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task resume_actions": _kinds(actions.AnnounceAction),
     "scheduled task return_committed": _kinds(CommitUnits),
     "scheduled task review_guarantee": _kinds(netting.PostCover),
+    "scheduled task index_rows": _many_trades,
     "scheduled task reindex_unmatched": lambda room: [_trade(room)],
     "reason account_exists": lambda room: [opening(LOOSE[0])],
     "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
@@ -305,7 +311,8 @@ _DRAWS: dict[str, Draw] = {
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
 _UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
-_AFTER_UPGRADE = ("scheduled task reindex_unmatched",)
+_AFTER_UPGRADE = {"scheduled task index_rows": 6, "scheduled task reindex_unmatched": 1}
+"""The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
 _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
 GOALS = tuple(_DRAWS)
@@ -326,7 +333,8 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
                 * (step % 10 == 0 and (goal.startswith("scheduled task") or bool(retains) or goal in _OVER_DAYS))
             )
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)
-            walker.upgrade()
+            if step >= _AFTER_UPGRADE.get(goal, 1):
+                walker.upgrade()
             if goal not in tally.missing() or goal.split()[-1] in {kind.name.lower() for kind in walker.stage.worked}:
                 break
         walker.finish()
