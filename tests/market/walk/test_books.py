@@ -62,7 +62,13 @@ CASES = [
     (Gate.CLAIMS_NEVER_LAPSE, income, [], 3, "missed the entitled party"),
     (Gate.UNFUNDED_INCOME_IS_OWED, income, [], 1, "neither paid nor owed"),
     (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, loan, [shortage], 0, "a loan vanished"),
-    (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [_buyer_short_for_a_day], 2928, "was fined although it was never late"),
+    (
+        Gate.CONTRACT_CLOCKS_FOLLOW_FAULT,
+        forward,
+        [_buyer_short_for_a_day],
+        2928,
+        "was fined although it was never late",
+    ),
     (Gate.CONTRACT_CLOCKS_FOLLOW_FAULT, forward, [], 0, "defaulted although no side was at fault"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [quarantine], 0, "fined although an asset was in quarantine"),
     (Gate.NO_FAULT_NO_PENALTY, chain, [outage], 0, "fined although the network was down"),
@@ -119,6 +125,10 @@ def _forgetting_the_principal(set_off):
     return planted
 
 
+def _blaming_nobody(wind_up):
+    return lambda books, place, row, contract, defaulter: wind_up(books, place, row, contract, b"")
+
+
 def _doing_nothing(_):
     return lambda *_, **__: None
 
@@ -129,6 +139,7 @@ PLANTED = [
     ("netting.removal._leg_from", _blaming_the_other_leg, cycle, 1, "blamed for a removal although it could deliver"),
     ("contracts.close_out._outstanding", _without_interest, loan, 9, "a close-out is worth"),
     ("contracts.close_out.owe", _doing_nothing, forward, 26, "a close-out is worth"),
+    ("contracts.execution.wind_up", _blaming_nobody, forward, 26, "dissolved although not both sides were at fault"),
     ("contracts.execution.set_off", _forgetting_the_principal, loan, 15, "an event was repeated or skipped"),
     ("corporate_actions.payout.credit_customer", _doing_nothing, income, 2, "as a customer of"),
 ]

@@ -148,6 +148,9 @@ def _missed_tranche(task: Task, deal: Deal, row: ContractRow) -> Iterator[str]:
 
 def _blame(task: Task, deal: Deal, row: ContractRow, short: set[bytes]) -> Iterator[str]:
     if row.status is not ContractStatus.DEFAULTED:
+        is_plain = deal.schedule is not None and not any(redemption(task.before, each.asset) for each in row.owed)
+        if task.kind is DueKind.CONTRACT and is_plain and len(short) < 2:
+            yield "a contract was dissolved although not both sides were at fault"
         return
     if task.kind is DueKind.CONTRACT:
         if not short:
