@@ -26,15 +26,13 @@ from p2pledger.market.conditions.certificates import (
     require_class,
 )
 from p2pledger.market.conditions.instruments import split_factor
+from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.feature import MovementCauses
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
 from p2pledger.market.features.cap_table.grants import (
     GrantOfHolder,
-    GrantRow,
     exercise_day,
-    grant_id,
-    grant_of,
     pending_changes,
 )
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
