@@ -11,6 +11,7 @@ from pathlib import Path
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.codec import encode
+from p2pledger.primitives.market.cap_table import SetShareClass
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft
@@ -26,7 +27,7 @@ from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, 
 from p2pledger.primitives.names import account_opened, asset_text
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
-from tests.closed.secret_company import plant_company, plant_pool, plant_program
+from tests.closed.secret_company import COMMON, plant_company, plant_pool, plant_program
 from tests.closed.secret_notes import plant_notes
 from tests.closed.secret_trade import plant_trade
 from tests.market.market_world import BOND, CASH, SHARE, account
@@ -140,6 +141,9 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
         heights = range(first, days.world.height + 1)
     records = {"instruction": trades, "contract": [loan], "repo": [repo], "draft": [draft], "other": [order]}
     records |= {"book": [book], "order": [ask], "escrow": [escrow], "trade": [across], **of_company, **of_program}
+    terms = [AgreeRepoTerms(HIDDEN, account(each.partner), CASH, (), (AUDITOR,)) for each in VARIANTS]
+    terms.append(SetShareClass(COMMON, "Common", "CS"))
+    arguments["amendment"] = [encode(each.values()).hex() for each in terms]
     probes = [
         EndContract(loan.id),
         NovateRepo(repo.id, CAROL),
