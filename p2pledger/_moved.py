@@ -466,6 +466,9 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
             "is_funded_net": "p2pledger.market.features.settlement.shortfalls:is_funded_net"
         },
         "p2pledger.market.features.orders.invariants": {"check_escrows": "p2pledger._released:check_escrows"},
+        "p2pledger.market.conditions.corporate_actions": {
+            "end_record_days": "p2pledger.market.features.corporate_actions.record_dates:end_record_days"
+        },
         "p2pledger.market.overview.shortages": {
             "given_by": "p2pledger.market.features.settlement.shortfalls:given_by",
             "needed_free": "p2pledger.market.features.settlement.shortfalls:needed_free",

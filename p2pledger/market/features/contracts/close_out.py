@@ -88,7 +88,7 @@ def _outstanding(
             size = times(size, contract.observed.value(f"{currency}/{paid_in}", rate_day * DAY, "settlementCurrency"))
         if size:
             found[asset_id(paid_in)] += size // unit_of(books, asset_id(paid_in)) * (1 if amount > 0 else -1)
-    return row.in_present_units(books, place, found)
+    return row.in_present_units(books, found, place)
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:

@@ -179,7 +179,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     owed_at = max(state.time, row.owed_at, calendar_of(books, contract.terms).day_of(asked_ms) * DAY)
     row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
     row = with_deliveries(books, place, row, amounts)
-    return replace(row.owing(place, row.in_present_units(books, place, amounts)), owed_at=owed_at, rests=tuple(rests))
+    return replace(row.owing(place, row.in_present_units(books, amounts, place)), owed_at=owed_at, rests=tuple(rests))
 
 
 def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:

@@ -87,7 +87,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
             amount = abs(state.notional) * 10 ** read.decimals(asset) // ONE
             lent = {asset: amount}
             if read.books.asset(asset):
-                lent = row.in_present_units(read.books, read.place, lent)
+                lent = row.in_present_units(read.books, lent, read.place)
             yield from (Receivable(lender, row.other(lender), each, "loans", units) for each, units in lent.items())
 
 
@@ -146,7 +146,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         sign = direction(accounts, row.terms.by, row.terms.other)
         for asset, event in payments:
             amount = (event.payoff * 10 ** read.decimals(asset) + ONE // 2) // ONE
-            for each, units in row.in_present_units(books, read.place, {asset: amount}).items():
+            for each, units in row.in_present_units(books, {asset: amount}, read.place).items():
                 yield CashFlow(each, event.time // DAY, sign * units, "contract")
         margin = books.row(MarginRow, MarginRow.key(identifier))
         calls = [(each.payer, each.asset, each.total) for each in margin.call] if margin else []

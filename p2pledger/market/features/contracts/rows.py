@@ -10,6 +10,7 @@ from typing import Annotated, ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.contracts.running import Contract, State
@@ -127,14 +128,18 @@ class ContractRow(PartRow):
             books, place, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
         )
 
-    def in_present_units(self, books: Books, place: BlockContext, amounts: Mapping[bytes, int]) -> Counter[bytes]:
-        """Convert amounts that its terms compute into the units that exist now."""
+    def in_present_units(
+        self, books: Books, amounts: Mapping[bytes, int], place: BlockContext | None = None
+    ) -> Counter[bytes]:
+        """Convert amounts that its terms compute into today's units. Lapsed rights have a value only with ``place``."""
         if not self.basis_ms:
             return Counter(amounts)
         found = Counter[bytes]()
         for asset, amount in amounts.items():
             creditor = self.terms.by if amount > 0 else self.terms.other
-            for each, units in owed_since(books, place, asset, abs(amount), self.basis_ms, creditor).items():
+            debt = asset, abs(amount), self.basis_ms
+            owed = outturn_since(books, *debt) if place is None else owed_since(books, place, *debt, creditor)
+            for each, units in owed.items():
                 found[each] += units if amount > 0 else -units
         return found
 

@@ -11,9 +11,9 @@ Nothing can add work meanwhile, so the pause ends.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import takewhile
-from typing import Final
+from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
@@ -67,6 +67,7 @@ from p2pledger.primitives.market.actions import ActionKind
 
 MAX_STEPS: Final = 1_024
 """The budget of one block for each of the netting pay-outs, seizures and corporate actions at record dates."""
+_PutOff: TypeAlias = Callable[[Books, BlockContext, bytes, ActionRow], bool]
 
 
 def end_record_dates(books: Books, place: BlockContext) -> int:
@@ -80,11 +81,19 @@ def end_record_dates(books: Books, place: BlockContext) -> int:
         pay_out_before_record_days(books, place)
     elif is_record_date_overdue(books, place) and not _finish_movements(books, place):
         return 0
+    return end_record_days(books, place, MAX_STEPS if place.has(Gate.PAGED_RECORD_DATES) else U64_MAX, _put_off)
+
+
+def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX, put_off: _PutOff | None = None) -> int:
+    """Serve the timers that have passed until ``budget`` is spent, and return the cost.
+
+    Before rules version 6, ``put_off`` may move a reorganisation's record date instead, and says whether it has.
+    """
     if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
         if any(books.rows(ActionOf)):
             books.put(Resumed, Resumed.key(), Resumed())
             schedule(books, place.time_ms + 1, DueKind.RESUME_ACTIONS, bytes(32))
-    budget, spent = MAX_STEPS if place.has(Gate.PAGED_RECORD_DATES) else U64_MAX, 0
+    spent = 0
     if place.has(Gate.EVENTS_IN_DATE_ORDER):
         while spent < budget and (key := next(_passed_timers(books, place), None)):  # A bond may add timers.
             spent += _serve_timer(books, place, key)
@@ -92,7 +101,7 @@ def end_record_dates(books: Books, place: BlockContext) -> int:
     for key in _passed_timers(books, place):
         if spent >= budget:
             break
-        spent += _end(books, place, key[9:41], require_action(books, key[9:41], or_for_vote=True))
+        spent += _end(books, place, key[9:41], require_action(books, key[9:41], or_for_vote=True), put_off)
     return spent
 
 
@@ -117,7 +126,7 @@ def _serve_timer(books: Books, place: BlockContext, key: bytes) -> int:
     return _end(books, place, *event)
 
 
-def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
+def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, put_off: _PutOff | None = None) -> int:
     """End or hold one record date, and return the cost."""
     asset, is_reorganisation = row.terms.asset, row.terms.kind is ActionKind.REORGANISATION
     books.put(RecordDay, timer_key(row.record_ms, identifier), None)
@@ -133,7 +142,7 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -
         return cost + is_reorganisation
     if closed_before(books, [asset], U64_MAX if is_reorganisation else row.record_ms):
         return cost  # This date concerns the new units, so the reorganisation ends it afterwards.
-    if is_reorganisation and _put_off(books, place, identifier, row):
+    if is_reorganisation and put_off and put_off(books, place, identifier, row):
         return cost + 1
     _take_effect(books, place, identifier, row)
     return cost

@@ -74,7 +74,7 @@ def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
     if len(trade.legs) > MOST_NETTED_LEGS:
         return False
     try:
-        is_guarded = judge_instruction(books, place, trade.identifier, trade.row, trade.legs)
+        is_guarded = judge_instruction(books, place, trade.row, trade.legs, trade.identifier)
     except Refused:
         return False
     if not is_guarded:
@@ -190,7 +190,7 @@ def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> b
     said = [books.row(AffirmationRow, affirmation_key(trade.identifier, giver)) for giver in givers]
     holds = sum(each.held for each in said if each is not None)
     try:
-        judge_instruction(books, judged, trade.identifier, replace(row, holds=row.holds - holds), trade.legs)
+        judge_instruction(books, judged, replace(row, holds=row.holds - holds), trade.legs, trade.identifier)
     except Refused:
         return False
     return holds > 0 or _is_ordered(books, trade.legs)

@@ -189,9 +189,12 @@ def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) ->
 
 
 def judge_instruction(
-    books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
+    books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
 ) -> bool:
-    """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies."""
+    """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies.
+
+    Without its identifier, legs that a reorganisation has replaced are checked as if they had been agreed.
+    """
     calendar, day = _require_lockable(books, place, row)
     _require_opened(place, row.calendar, calendar.opening_ms(day))
     return _judged(books, place, identifier, row, legs)
