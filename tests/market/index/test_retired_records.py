@@ -283,8 +283,10 @@ def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired
             past.view("instruction", (market.trade,), height=last, key=key),
             record_proof(past, past.reader(key), market.trade),
         )
-        for gone in ("block", "batch", "certificate"):
+        for gone in ("block", "batch"):
             monkeypatch.setattr(past.finals, gone, None)
+        # A block that became final by its child has no certificate, so the index also looks among the node's.
+        monkeypatch.setattr(past.finals, "certificate", lambda *_: None)
         monkeypatch.setattr(past.finals, "first", lambda: last)
         assert past.view("instruction", (market.trade,), height=last, key=key) == expected[0]
         assert record_proof(past, past.reader(key), market.trade) == expected[1]
