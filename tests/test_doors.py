@@ -16,6 +16,7 @@ ALLOWED = {
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
     "client/api/market_calls.py": 1,
     "client/api/test_batching.py": 1,
+    "client/replica/test_start.py": 4,  # It holds races open inside a node.
     "market/test_version_differences.py": 1,
     "engine/network/test_hostile.py": 2,
     "engine/network/test_tls.py": 13,
