@@ -16,7 +16,12 @@ ALLOWED = {
     "forking.py": 3,  # os._exit, and the one method of Popen that starts the process.
     "client/api/market_calls.py": 1,
     "client/api/test_batching.py": 1,
-    "client/replica/test_start.py": 4,  # It holds races open inside a node.
+    "client/replica/test_start.py": 4,  # These two hold races open inside a node.
+    "cluster/test_skipped_time.py": 1,
+    "market/interplay/test_event_order.py": 1,  # It injects a fault into a record date.
+    "market/interplay/test_split_reads_all_history.py": 1,  # These two observe the rows that followers read.
+    "market/test_asset_indexes.py": 2,
+    "market/walk/books/auditor.py": 3,  # It observes each task, and the state before it.
     "market/test_version_differences.py": 1,
     "engine/network/test_hostile.py": 2,
     "engine/network/test_tls.py": 13,

@@ -229,6 +229,8 @@ class Services:
             day=today,
             first=5 * day - 4,
         )
+        amendment = cap_table.SetShareClass(_COMMON, "Common", "C")
+        self._ask("company", "present_terms", amendment=encode(amendment.values()))
         self._ask("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
 
     def _restricted_sale(self, day: int) -> _Steps:
