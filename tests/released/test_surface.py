@@ -54,6 +54,9 @@ def test_what_a_release_says_of_itself_is_true_here(commit: str) -> None:
     # Their former defaults still apply, except with the new options --since and --from.
     wider += tuple(f"cluster logs {name}: default was 40 and is None" for name in ("--lines", "-n"))
     wider += tuple(f"tune {name}: default was 4 and is None" for name in ("--validators", "-n"))
+    # They still apply to a new link. A renewal keeps the link's own limits, which it used to reset unasked.
+    limits = ("--trust-period: default was '14d'", "--max-open: default was 10000", "--max-per-party: default was 1000")
+    wider += tuple(f"link propose {each} and is None" for each in limits)
     found = [fault for fault in found if not fault.endswith((*wider, "tune --by: default was 'CCDC' and is ''"))]
     assert not found, "\n" + "\n".join(found)
 
