@@ -1,0 +1,75 @@
+"""The only writer of CSV (RFC 4180). A spreadsheet neither computes nor converts the text that it writes.
+
+Text such as ``=1+1``, ``00123`` or ``true`` gets a leading apostrophe. So pass a number as a number, and a flag as a
+bool. ``tests/test_csv_outputs.py`` finds code that writes CSV in another way.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from decimal import Decimal
+from typing import Any, Final
+
+__all__ = ["compact_csv", "csv_lines", "original_text", "text_cell"]
+
+_NO_TEXT: Final = re.compile(
+    r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
+)
+"""Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
+_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
+_INTEGER: Final = re.compile(r"0|[1-9][0-9]{0,14}")
+"""A spreadsheet converts it, but saves the same digits."""
+_WORDS: Final = re.compile(r"\w[\w.@ /:-]*")
+
+
+def csv_lines(
+    titles: Sequence[str], rows: Iterable[Sequence[Any]], cells: Sequence[Callable[[Any], str]] = ()
+) -> Iterator[str]:
+    """Yield the lines of a file, with the byte order mark by which spreadsheets know UTF-8. None is an empty cell.
+
+    Without ``titles`` the lines continue a file. ``cells`` formats each column, where a schema gives their types.
+    """
+    if titles:
+        yield "\ufeff" + ",".join([each if each.isidentifier() else text_cell(each) for each in titles]) + "\r\n"
+    for row in rows:
+        pairs = zip(cells or [_cell] * len(row), row, strict=True)
+        yield ",".join(["" if value is None else cell(value) for cell, value in pairs]) + "\r\n"
+
+
+def compact_csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    """Return a file for ``diff`` and scripts: lines end in LF, and quotes and the mark come only where needed."""
+    text = "".join([",".join(map(_compact_cell, row)) + "\n" for row in (titles, *rows)])
+    return text if text.isascii() else f"\ufeff{text}"
+
+
+def text_cell(value: Any) -> str:
+    """Quote every text: some spreadsheets also split at semicolons and tabs, and a formula could follow one."""
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
+
+
+def original_text(cell: str) -> str:
+    """Return a parsed cell without the apostrophe that this writer has added, if any."""
+    return cell[1:] if cell.startswith("'") and _NO_TEXT.match(cell, 1) else cell
+
+
+def _cell(value: object) -> str:
+    if isinstance(value, Decimal):
+        return f"{value:f}"
+    if isinstance(value, str):
+        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+    return json.dumps(value) if isinstance(value, int | float) else text_cell(str(value))
+
+
+def _compact_cell(value: object) -> str:
+    if value is None:
+        return ""
+    if isinstance(value, int | float):
+        return str(value)
+    if isinstance(value, str) and (
+        _INTEGER.fullmatch(value) or (_WORDS.fullmatch(value) and not _NO_TEXT.match(value))
+    ):
+        return value
+    return _cell(value)
