@@ -92,7 +92,7 @@ static void *slab_new(size_t so_far, size_t *size)
  * that fill cache lines begin with one. */
 struct p2l_magazine *p2l_magazine_get(size_t class)
 {
-    size_t size = class * P2L_CLASS_STEP, count, skipped = 0;
+    size_t size = p2l_class_size(class), count, skipped = 0;
     struct p2l_magazine *magazine;
     slabs_enter();
     magazine = slabs.full[class];

@@ -33,9 +33,12 @@ static inline int p2l_allocation_fails(void)
     return 1;
 }
 
-/* Sizes in steps of 8 up to P2L_SLAB_SIZE_MAX; what is larger has its own malloc. Under the address sanitizer everything
- * has, so that it sees every node. */
-enum { P2L_CLASS_STEP = 8, P2L_CLASSES = 33, P2L_SLAB_SIZE_MAX = P2L_CLASS_STEP * (P2L_CLASSES - 1) };
+/* Size classes rise in steps of 8 bytes up to 256, and of 32 up to 1,024. The second range has instructions and index pages:
+ * with malloc, millions of them fragment the heap that Python uses too. A larger node has its own malloc. Under the address
+ * sanitizer every node has, so that it sees each one. */
+enum { P2L_FINE_STEP = 8, P2L_FINE_SIZE_MAX = 256, P2L_COARSE_STEP = 32, P2L_SLAB_SIZE_MAX = 1024 };
+enum { P2L_FINE_CLASSES = P2L_FINE_SIZE_MAX / P2L_FINE_STEP };
+enum { P2L_CLASSES = 1 + P2L_FINE_CLASSES + (P2L_SLAB_SIZE_MAX - P2L_FINE_SIZE_MAX) / P2L_COARSE_STEP };
 enum { P2L_LINE = 64 };
 #if defined(__SANITIZE_ADDRESS__)
 #define P2L_SLABS 0
@@ -63,7 +66,15 @@ void p2l_store_empty(struct p2l_store *store);
 
 static inline size_t p2l_class_of(size_t size)
 {
-    return (size + P2L_CLASS_STEP - 1) / P2L_CLASS_STEP;
+    if (size <= P2L_FINE_SIZE_MAX)
+        return (size + P2L_FINE_STEP - 1) / P2L_FINE_STEP;
+    return P2L_FINE_CLASSES + (size - P2L_FINE_SIZE_MAX + P2L_COARSE_STEP - 1) / P2L_COARSE_STEP;
+}
+
+static inline size_t p2l_class_size(size_t class)
+{
+    return class <= P2L_FINE_CLASSES ? class * P2L_FINE_STEP
+                                     : P2L_FINE_SIZE_MAX + (class - P2L_FINE_CLASSES) * P2L_COARSE_STEP;
 }
 
 /* What will be taken some nodes later is asked for now: to be written, memory has to come as well. */
