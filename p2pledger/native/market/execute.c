@@ -188,6 +188,16 @@ static int is_dealing(const struct operation *operation)
            operation->number == TAKE_OFFER || operation->number == ALLOCATE || is_trading(operation);
 }
 
+/* The identifier of the instruction that an operation makes or names, or NULL. */
+static const uint8_t *instruction_of(const struct operation *operation, const union terms *terms)
+{
+    if (operation->number == INSTRUCT)
+        return terms->instruct.id;
+    if (operation->number == AFFIRM)
+        return terms->affirm.instruction;
+    return operation->number == SETTLE ? terms->settle.instruction : NULL;
+}
+
 /* The place of an account among those of the window, of which the last few are the transaction's own. */
 static uint32_t window_account(struct window *window, size_t first, const uint8_t *account)
 {
@@ -274,7 +284,8 @@ static int window_open(struct execution *execution, size_t start)
     struct p2l_books *books = &execution->books;
     struct p2l_search replays[STEPS_MAX];
     const struct p2l_order_operation *orders[OPERATIONS_MAX];
-    size_t operations = 0, order_count = 0, known = books->count;
+    const uint8_t *instructions[OPERATIONS_MAX];
+    size_t operations = 0, order_count = 0, instruction_count = 0, known = books->count;
 
     window->count = window->operation_count = window->account_count = 0;
     for (size_t i = start; i < columns->count && window->count < STEPS_MAX; i++) {
@@ -321,6 +332,8 @@ static int window_open(struct execution *execution, size_t start)
                 p2l_order_identify(&terms->order);
             if (is_trading(operation) && order_count < OPERATIONS_MAX)
                 orders[order_count++] = &terms->order;
+            if (instruction_count < OPERATIONS_MAX)
+                instruction_count += (instructions[instruction_count] = instruction_of(operation, terms)) != NULL;
             if (is_dealing(operation) || row->call)
                 continue;
             operation->source = p2l_books_row(books, HOLDINGS, operation->asset, operation->account, NULL);
@@ -339,6 +352,8 @@ static int window_open(struct execution *execution, size_t start)
         window->steps[i].remembered = replays[i].value.data != NULL;
     if (order_count > 0)
         p2l_orders_prefetch(&execution->exchange, orders, order_count);
+    if (instruction_count > 0)
+        p2l_instructions_prefetch(execution->state, instructions, instruction_count);
     return P2L_OK;
 }
 

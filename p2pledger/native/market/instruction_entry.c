@@ -65,15 +65,6 @@ static int read_legs(const struct p2l_state *state, const uint8_t id[32], struct
     return count;
 }
 
-/* The identifier of what this operation makes. */
-static void instruction_id(const struct p2l_instruct *operation, uint8_t id[32])
-{
-    uint8_t named[1 + 32 + 16] = {INSTRUCT};
-    memcpy(named + 1, operation->by, 32);
-    memcpy(named + 33, operation->salt, 16);
-    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, id);
-}
-
 /* Whether it may enter after its settlement date. If that day was closed at short notice, Python decides. */
 static int may_be_overdue(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
                           const struct p2l_instruction *row)
@@ -349,7 +340,7 @@ static int enter(struct p2l_dealings *dealings, const struct p2l_instruct *opera
     if (operation->there != operation->leg_count || operation->there > P2L_LEGS_MAX || dealings->time_ms > P2L_TIME_MAX ||
         !p2l_instruction_begin(&row, operation))
         return 0;
-    instruction_id(operation, row.id);
+    memcpy(row.id, operation->id, 32);
     if (!may_instruct(dealings, &row))
         return 0;
     calendar = p2l_calendar_find(&dealings->calendars, state, row.calendar);

@@ -436,17 +436,35 @@ static int put_pieces(struct update *update, struct p2l_state *state, int index,
     return put_page(update, state, key, entries + width * start, width * (count - start));
 }
 
+/* Loads the paths to the pages of some changes from `start` on, together. Returns the end of these changes. */
+static size_t prefetch_pages(const struct p2l_state *state, int index, const struct walk *walk, size_t start)
+{
+    enum { SOME = 32 };
+    uint8_t keys[SOME][KEY];
+    struct p2l_search searches[SOME];
+    size_t count = 0;
+    for (; count < SOME && start < walk->changes->size; count++, start += walk->width + 1) {
+        make_key(keys[count], INDEX_PAGE, index, walk->changes->bytes + start, walk->width, 0);
+        searches[count].key = keys[count];
+    }
+    p2l_state_prefetch(state, SHARED, searches, count);
+    return start;
+}
+
 static int write_pages(struct update *update, struct p2l_state *state, int index)
 {
     const size_t width = index == INDEX_SHARES ? SHARE_ENTRY : ENTRY, capacity = INDEX_PAGE_BYTES / width;
     struct walk walk = sorted_walk(&update->changes[index], width, index == INDEX_SHARES ? compare_shares : compare_entries);
     uint8_t key[KEY], last[KEY];
     size_t count = 0; /* the entries that a sparse page passes on */
+    size_t prefetched = 0;
     make_key(last, INDEX_PAGE, index, NULL, 0, 0xff);
     while (walk.entry != NULL || count > 0) {
         struct p2l_cursor cursor;
         struct p2l_span found, value, page = {last, 0};
         if (count == 0) {
+            if (walk.at > prefetched)
+                prefetched = prefetch_pages(state, index, &walk, (size_t)(walk.entry - walk.changes->bytes));
             make_key(key, INDEX_PAGE, index, walk.entry, width, 0);
             update->entries.size = 0;
             if (!append(update, &update->entries, last, HEAD_MAX))

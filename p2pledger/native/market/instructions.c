@@ -9,9 +9,13 @@ int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation)
     struct p2l_leg leg;
     uint64_t number;
     const uint8_t *bytes;
+    uint8_t named[1 + 32 + 16] = {INSTRUCT};
     size_t start;
-    if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &operation->salt))
+    if (!p2l_read_bytes(reader, 32, &operation->by) || !p2l_read_bytes(reader, 16, &bytes))
         return 0;
+    memcpy(named + 1, operation->by, 32);
+    memcpy(named + 33, bytes, 16);
+    p2l_sha256_tagged("p2pl.ob1", named, sizeof named, operation->id);
     start = reader->position;
     if (!p2l_read_uint(reader, &number) /* origin */ || !p2l_read_binary(reader, 0, 32, &bytes) /* counterparty */ ||
         !p2l_read_text(reader, 0, SIZE_MAX, &bytes) /* reference */ || !p2l_read_uint(reader, &number) /* trade day */ ||
@@ -38,6 +42,21 @@ int p2l_affirm_read(struct p2l_reader *reader, struct p2l_affirm *operation)
 int p2l_settle_read(struct p2l_reader *reader, struct p2l_settle *operation)
 {
     return p2l_read_bytes(reader, 32, &operation->instruction) && p2l_read_bytes(reader, 32, &operation->by);
+}
+
+void p2l_instructions_prefetch(const struct p2l_state *state, const uint8_t *const *ids, size_t count)
+{
+    enum { SOME = 32 };
+    uint8_t keys[SOME][P2L_KEY_WIDTH_MAX] = {{0}};
+    struct p2l_search searches[SOME];
+    for (size_t start = 0; start < count; start += SOME) {
+        const size_t some = count - start < SOME ? count - start : SOME;
+        for (size_t i = 0; i < some; i++)
+            searches[i].key = memcpy(keys[i], ids[start + i], 32);
+        p2l_state_prefetch(state, INSTRUCTIONS, searches, some);
+        p2l_state_prefetch(state, LEGS, searches, some);
+        p2l_state_prefetch(state, AFFIRMATIONS, searches, some);
+    }
 }
 
 /* Copies the terms with which these bytes begin, and finds its way through them. */

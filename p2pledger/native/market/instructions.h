@@ -10,10 +10,11 @@
 
 /* The operation, as it stands in scanned bytes. */
 struct p2l_instruct {
-    const uint8_t *by, *salt;
+    const uint8_t *by;
     struct p2l_span terms;     /* from the origin to the number of legs: the row repeats them */
     uint64_t leg_count, there; /* announced, and brought */
     struct p2l_span legs;      /* these, one behind the other */
+    uint8_t id[32];            /* of the instruction that it makes */
 };
 /* Reads the fields behind the operation's code. */
 int p2l_instruct_read(struct p2l_reader *reader, struct p2l_instruct *operation);
@@ -27,6 +28,9 @@ struct p2l_settle {
     const uint8_t *instruction, *by;
 };
 int p2l_settle_read(struct p2l_reader *reader, struct p2l_settle *operation);
+
+/* Loads the paths to the rows of these instructions into the processor's caches. It changes no result. */
+void p2l_instructions_prefetch(const struct p2l_state *state, const uint8_t *const *ids, size_t count);
 
 struct p2l_moment {
     uint64_t height, time_ms;
