@@ -19,7 +19,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Flow, ParameterRow, Table, TableRow, parameter_key
 from p2pledger.market.conditions.parties import holder_of, same_party
-from p2pledger.market.conditions.reorganisations import timed_changes
+from p2pledger.market.conditions.reorganisations import note_reorganised, timed_changes
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.versions import Gate
@@ -27,6 +27,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
+from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 
@@ -38,6 +39,7 @@ __all__ = [
     "circulating",
     "class_of",
     "holds_until",
+    "inherit_units",
     "instrument_of",
     "is_accredited",
     "is_mirror",
@@ -132,6 +134,25 @@ def split_factor(books: Books, asset: bytes, before_ms: int = U64_MAX) -> Fracti
     """Return how many units an original one has become in a register, by splits with record dates before a time."""
     changes = (each for record_ms, each in timed_changes(books, asset, 0) if record_ms < before_ms)
     return Fraction(prod(each.kept for each in changes if each.is_rescaling))
+
+
+def inherit_units(books: Books, asset: bytes) -> None:
+    """Give a new register the splits and spin-offs of its security so far, because it counts today's units.
+
+    If the issuer's other registers disagree, the one with the most of them has today's units.
+    """
+    issuer = require_asset(books, asset).issuer
+    others = [name for name, row in books.rows(Asset, asset[:12]) if same_party(books, row.issuer, issuer)]
+    histories = []
+    for name in others:
+        require_asset(books, name)  # Its units are undecided while its register is closed.
+        changes = timed_changes(books, name, 0)
+        histories.append(
+            [(at, x) for at, x in changes if x.is_rescaling or x.terms.kind is ReorganisationKind.SPIN_OFF]
+        )
+    for record_ms, change in max(histories, key=len):
+        outturns = tuple(replace(x, asset=asset) if x.asset == change.asset else x for x in change.terms.outturns)
+        note_reorganised(books, replace(change.terms, asset=asset, outturns=outturns), 0, record_ms)
 
 
 def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes, Fraction]:

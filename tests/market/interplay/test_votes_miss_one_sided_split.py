@@ -7,13 +7,15 @@ import pytest
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.instruments import split_factor
 from p2pledger.market.features.ballots.rows import VoteStatus
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.cap_table import CapTable
 from tests.market.cap_table.company import COMMON, company
-from tests.market.interplay.test_limits_miss_second_register import with_second
+from tests.market.interplay.test_limits_miss_second_register import SECOND, described, with_second
 from tests.market.market_world import DAY_MS, SHARE, founded
-from tests.market.reorganising import announce, carry_out, outturn, terms_of
+from tests.market.reorganising import MANDATORY, announce, carry_out, outturn, reorganise, terms_of, with_outturns
 from tests.market.test_ballots import (
     ALICE,
     BOB,
@@ -30,6 +32,7 @@ from tests.market.test_ballots import (
     votes_of,
     with_pool,
 )
+from tests.market.trading import salt
 
 
 @pytest.fixture
@@ -101,6 +104,35 @@ def call_across(world):
     terms = terms_in(world, assets=(SHARE_ACROSS,))
     world.do(terms, "issuer", "ccdc")
     return until(world, terms)
+
+
+def test_a_register_that_is_defined_after_a_split_counts_new_shares() -> None:
+    world = with_outturns(founded())
+    world.do(*described(SHARE, 2_500))
+    carry_out(world, split(world, SHARE, 10))
+    reorganise(world, MANDATORY["spin_off"])
+    links = [AgreeLink(*way, SHARE[:12], 5_000) for way in ((b"CSDC", b"CCDC"), (b"CCDC", b"CSDC"))]
+    with_second(world).do(links, "csdc", "ccdc")
+    world.refuse("above_issue_size", Issue(SHARE_ACROSS, BOB, 5_001), "issuer")
+    world.do(Issue(SHARE_ACROSS, BOB, 5_000), "issuer")
+    world.do(Cross(ALICE, SHARE, b"CCDC", 4_000, salt()), "alice")
+    assert votes_of(world, opened(world), "alice", "bob", "carol") == [10_000, 5_000, 10_000]
+    carry_out(world, split(world, SHARE, 2))
+    assert votes_of(world, opened(world), "alice", "bob", "carol") == [20_000, 10_000, 20_000]
+    assert check_invariants(world.version) == []
+
+
+def test_no_register_is_defined_while_the_units_change() -> None:
+    world = founded(due_per_block=2)
+    carry_out(world, split(world, SHARE, 10), Step.CHECK)
+    world.refuse("register_closed", SECOND, "issuer", "ccdc")
+
+
+def test_another_issuers_register_inherits_no_split() -> None:
+    world = founded()
+    carry_out(world, split(world, SHARE, 10))
+    world.do(replace(SECOND, issuer=BOB), "bob", "ccdc")
+    assert split_factor(world.books, SHARE_ACROSS) == 1
 
 
 def test_a_vote_that_opened_under_version_5_keeps_its_count(world) -> None:

@@ -21,12 +21,14 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.engine.ledger.tables import Account, Asset, FinalityRow, register_of
 from p2pledger.market.conditions import money, permissions
+from p2pledger.market.conditions.instruments import inherit_units
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, require_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain import transactions as tx
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind, account_opened, isin_is_valid
 from p2pledger.primitives.reasons import Reason
@@ -150,7 +152,7 @@ class DefineRule:
     who may     the register's depository, with the issuer
     signed by   the register's depository, then issuer
     needs       an existing register; an ISIN for a security, or a currency code for money; an unused asset name
-    changes     a new asset without supply
+    changes     a new asset without supply; from rules version 6 on, it counts the units that its ISIN has today
     refuses     (unknown_register), bad_isin or bad_currency, asset_exists
     """
 
@@ -171,6 +173,8 @@ class DefineRule:
             raise Refused(Reason.ASSET_EXISTS)
         flags = money.flags_at_birth(books, asset, kind) | permissions.flags_at_birth(books, asset)
         books.put_asset(asset, Asset(kind, operation.decimals, operation.issuer, operation.name, flags=flags))
+        if kind is AssetKind.SECURITY and place.has(Gate.LIMITS_SPAN_REGISTERS):
+            inherit_units(books, asset)
 
 
 class OpenRule:
