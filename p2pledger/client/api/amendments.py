@@ -46,7 +46,10 @@ def note_on_omitted_terms(operation: str) -> str:
 
 
 async def with_present_terms(client: Questions, operation: Operation, named: Collection[str]) -> Operation:
-    """Return an operation in which the fields that are not ``named`` have their present values, if it amends terms."""
+    """Return an operation in which the fields that are not ``named`` have their present values, if it amends terms.
+
+    Raises RequestFailed if terms may exist that cannot be read.
+    """
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.chain.transactions import decode_operation
     from p2pledger.primitives.codec import encode
@@ -60,18 +63,39 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
     try:
         present = (await client.view(PresentTerms, "present_terms", encode(operation.values()))).statement
     except RequestFailed as refusal:
-        # A share class is withheld only if it exists. An agreement or a claim is withheld either way.
-        is_withheld = refusal.code == "not_entitled" and operation_name(kind) != "set_share_class"
-        if refusal.code != "unknown_view" and not is_withheld:
+        if refusal.code not in ("unknown_view", "not_entitled"):
             raise
-        import logging
-
-        # These may be the first terms, so it must not fail with an earlier node, or for a third party that drafts them.
-        unread = "%s: any present terms cannot be read (%s), so those that are not given take their defaults"
-        logging.getLogger("p2pledger").warning(unread, operation_name(kind), refusal.code)
-        return operation
+        if refusal.code == "unknown_view" and await _are_first_terms(client, operation):
+            return operation
+        raise RequestFailed(
+            f"{operation_name(kind)} would reset the terms that it does not name",
+            why=refusal.what if refusal.code == "not_entitled" else "this node is too old to tell the present ones",
+            hint=f"Give {', '.join(omitted)} too, or ask a node that shows you the present terms",
+            code=refusal.code,
+        ) from None
     if not present.operation:
         return operation
     if type(terms := decode_operation(present.operation)) is not kind:
         raise PeerFault("the present terms are those of another operation", code="malformed")
     return replace(operation, **{name: getattr(terms, name) for name in omitted})
+
+
+async def _are_first_terms(client: Questions, operation: Operation) -> bool:
+    """Return whether a node of rules version 5 or earlier has no row of these terms. Their keys never change."""
+    from p2pledger.engine.ledger.tables import Table
+    from p2pledger.primitives.market.cap_table import SetShareClass
+    from p2pledger.primitives.market.links import AgreeLink
+    from p2pledger.primitives.market.parties import IssueClaim
+    from p2pledger.primitives.market.repos import AgreeRepoTerms
+
+    match operation:
+        case AgreeLink():
+            table, key = Table.LINKS, operation.source + operation.target + operation.instrument
+        case AgreeRepoTerms():
+            table, key = Table.REPOS, bytes((1,)) + operation.id
+        case IssueClaim():
+            table, key = Table.CLAIMS, operation.subject + operation.topic.encode().ljust(16, b"\0") + operation.issuer
+        case _:
+            assert isinstance(operation, SetShareClass), "no other operation amends terms"
+            table, key = Table.ISSUER_SERVICES, bytes((71,)) + operation.asset
+    return (await client.row(table, key.ljust(table.key_width, b"\0"))).value is None

@@ -1,6 +1,7 @@
 """An amendment keeps the terms that it does not name."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -25,11 +26,21 @@ LINK = AgreeLink(b"CSDC", b"CCDC", BOND[:12], 500, UNTIL_MS)
 REPO = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(BOND, NO_RATE),), (BROKER,), threshold=70, grace_days=5)
 
 
-def amended(world, terms, **changes):
+class EarlierNode(Node):
+    """Has rows, and no view of the present terms."""
+
+    async def query(self, kind, name, arguments):
+        raise RequestFailed("there is no such view", code="unknown_view")
+
+    async def row(self, table, key):
+        return SimpleNamespace(value=self.world.version.get(table, key))
+
+
+def amended(world, terms, node=Node, **changes):
     """Return the operation that a client sends if it is given the required fields and these."""
     defaults = {name: value for name, value in defaults_of(type(terms)).items() if name not in changes}
     named = {field.name for field in terms.form} - defaults.keys()
-    return trio.run(with_present_terms, Node(world), replace(terms, **defaults, **changes), named)
+    return trio.run(with_present_terms, node(world), replace(terms, **defaults, **changes), named)
 
 
 @pytest.mark.parametrize(
@@ -44,9 +55,12 @@ def amended(world, terms, **changes):
 def test_only_the_named_terms_change(terms, signers, changes):
     world = founded()
     world.do(TrustIssuer(account("operator"), "country", BROKER, True), "operator")
-    assert amended(world, terms, **changes) == replace(terms, **defaults_of(type(terms)) | changes)
+    for node in (Node, EarlierNode):
+        assert amended(world, terms, node, **changes) == replace(terms, **defaults_of(type(terms)) | changes)
     world.do(terms, *signers)
     assert amended(world, terms, **changes) == replace(terms, **changes)
+    with pytest.raises(RequestFailed, match=r"would reset the terms.*too old"):
+        amended(world, terms, EarlierNode, **changes)
 
 
 def test_a_link_that_has_expired_is_agreed_anew():
@@ -56,12 +70,17 @@ def test_a_link_that_has_expired_is_agreed_anew():
     assert amended(world, LINK).until_ms == 0
 
 
-def test_a_third_party_of_a_closed_network_is_warned_that_it_drafts_with_defaults(caplog):
-    world, terms = founded(), replace(REPO, by=BROKER)
-    world.do(terms, "broker", "bob")
+@pytest.mark.parametrize(
+    ("terms", "lacking"),
+    [(replace(REPO, by=BROKER), "threshold"), (IssueClaim(BROKER, BOB, "country", "DE", UNTIL_MS), "until_ms")],
+)
+def test_a_third_party_of_a_closed_network_has_to_give_every_term(terms, lacking):
+    world = founded()
     close(world)
-    assert amended(world, terms).threshold == 0
-    assert "not_entitled" in caplog.text
+    with pytest.raises(RequestFailed, match=f"Give .*{lacking}") as refusal:
+        amended(world, terms)
+    assert refusal.value.code == "not_entitled"
+    assert amended(world, terms, **{name: getattr(terms, name) for name in defaults_of(type(terms))}) == terms
 
 
 def test_a_share_class_that_cannot_be_read_is_not_amended_with_defaults():
