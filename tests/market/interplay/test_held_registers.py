@@ -15,7 +15,7 @@ from tests.market.authority import by_authority
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
 from tests.market.interplay.test_event_order import CONVERSION, COUPONS
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, terms_of, with_outturns
+from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, terms_of, with_outturns
 from tests.market.test_stop import REGULATORS
 from tests.market.trading import TODAY, at
 
@@ -66,6 +66,21 @@ def test_a_seizure_takes_only_as_many_elected_units_as_it_lacks(monkeypatch, qua
     seize(world, account=ALICE, quantity=quantity)
     faults.repair()
     assert (world.free("dave", NEW_SHARE), world.holding("dave", CASH).total - before) == (shares, cash)
+
+
+@pytest.mark.parametrize(
+    ("action", "step", "taken", "left"), [("reverse_split", Step.PREPARE, 14, 86), ("spin_off", Step.FOLLOW, 100, 600)]
+)
+def test_a_deferred_seizure_that_lacks_one_outturn_takes_no_more_of_another(monkeypatch, action, step, taken, left):
+    """It wants 100 of Alice's 700 shares. These have no fraction, and their spin-off was paid before the order."""
+    world = with_outturns(founded())
+    world.do(Transfer(ALICE, BOB, SHARE, 300), "alice")
+    faults = Faults(monkeypatch, world)
+    faults.park(announce(world, MANDATORY[action]), step)
+    run_to(world, at(TODAY + 1, 0, 10))
+    seize(world, account=ALICE, quantity=100)
+    faults.repair()
+    assert (world.free("dave", SHARE), world.free("alice", SHARE)) == (taken, left)
 
 
 @pytest.mark.parametrize("catches_later", [False, True])

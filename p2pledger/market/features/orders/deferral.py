@@ -55,9 +55,11 @@ def take_parts(
         accounts = (account for _, found in holdings_in(books, order) for account in found)
         held[order.asset] = sum(books.holding(order.asset, account).total for account in accounts)
     # If the usual outturns fall short, it reaches all that it holds: cash for fractions, and outturns of elections.
-    reaches_all = not order.quantity or deferred.elected or any(held[asset] < wanted[asset] for asset in wanted)
+    is_short = not order.quantity or any(held[asset] < wanted[asset] for asset in wanted)
+    # It has elected units only if it wants all others. Otherwise it reaches no more of an asset than it wants.
+    reached = held | wanted if deferred.elected else {**held, **wanted} if is_short else wanted
     parts = []
-    for asset, amount in (held | wanted if reaches_all else wanted).items():
+    for asset, amount in reached.items():
         catches_later = order.catches_later and bool(order.asset) and (asset in wanted or amount >= EVERYTHING)
         if quantity := amount if catches_later else min(amount, held[asset]):
             quantity = quantity if quantity < EVERYTHING else 0
