@@ -5,12 +5,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions import options
+from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetShareClass
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.cap_table.company import BOB, GRANT, ISSUER, company, table, vesting, view
-from tests.market.interplay.delays import delay, run_to
+from tests.market.interplay.delays import Faults, delay, run_to
 from tests.market.interplay.test_commit_point import keep_only
 from tests.market.market_world import CASH, DAY_MS, SHARE
 from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, terms_of, with_outturns
@@ -93,6 +94,20 @@ def test_options_that_expire_in_a_closed_register_get_another_day_without_vestin
     label = str(task).split("of grant ")[1].split()[0]
     assert f"exercise {vested} options" in str(task).replace(",", "")
     world.do(ExerciseOptions(asset, label, vested - 1), "bob")
+    run_to(world, world.now_ms + 2 * DAY_MS)
+    assert {each.options for each in table(world).classes} == {"0"}
+
+
+@pytest.mark.parametrize("terms", [CASH_MERGER, terms_of(Kind.TENDER, outturn(CASH, 10))], ids=["lapse", "tender"])
+def test_options_outlive_a_closed_register_although_the_class_does_not_change(monkeypatch, terms):
+    world, terms = announced(terms, 1, vests_after=2)
+    keep_only(world, {CASH: 10_000})
+    faults = Faults(monkeypatch, world)
+    faults.park(terms, Step.CHECK)
+    run_to(world, (terms.record_day + 5) * DAY_MS + HOUR_MS)
+    faults.repair()
+    world.refuse("not_exercisable", ExerciseOptions(SHARE, "EC-1", 601), "bob")
+    world.do(ExerciseOptions(SHARE, "EC-1", 599), "bob")
     run_to(world, world.now_ms + 2 * DAY_MS)
     assert {each.options for each in table(world).classes} == {"0"}
 

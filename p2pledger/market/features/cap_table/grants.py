@@ -33,7 +33,7 @@ from p2pledger.market.conditions.certificates import (
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, require_action
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
-from p2pledger.market.conditions.reorganisations import Change, old_units_until_ms, register_closed
+from p2pledger.market.conditions.reorganisations import Change, closed_before, old_units_until_ms, register_closed
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.features.cap_table.classes import PoolRow, journal_for, pool_key, require_pool_covers
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
@@ -248,8 +248,12 @@ def extend(journal: Journal, row: GrantRow) -> GrantRow:
 def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
     row = grant_of(books, reference)
     if row is not None and row.outstanding and 0 < row.expiry_ms <= place.time_ms:
-        require_asset(books, row.terms.asset)
         journal = Journal.today(books, place, row.company)
+        is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and closed_before(books, [row.terms.asset], row.expiry_ms - 1)
+        if is_closed and journal.row.is_live:  # This does not read the asset, so the task is not postponed.
+            extend(journal, row)
+            return 1
+        require_asset(books, row.terms.asset)
         if journal.row.is_live and is_hit(books, row.expiry_ms):
             extend(journal, row)
         elif journal.row.is_live:

@@ -99,7 +99,8 @@ class CapTables:
         for _, was, now in block.changed(GrantRow):
             if was and now and was.grace_day != now.grace_day and now.terms.grant in self._grants:
                 self._grants[now.terms.grant].grace_day = day + 1
-                closure = block.before.row(Closure, Closure.key(was.terms.asset))
+                key = Closure.key(was.terms.asset)
+                closure = block.before.row(Closure, key) or block.after.row(Closure, key)
                 if not block.may_move(was.expiry_ms) and not (closure and closure.record_ms < was.expiry_ms):
                     yield "the expiry of options has moved without a stop"
         for act in block.operations:
