@@ -1,23 +1,26 @@
 """Views and refusals tell what will be paid after earlier reorganisations, and why an action waits."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.market.conditions.reorganisations import register_closed
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.reading.access import NoView
 from p2pledger.market.sweep import next_work_ms
-from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
+from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.reorganisations import Elect
-from p2pledger.primitives.responses.reorganisations import ReorganisationStatus, status_text
+from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus, status_text
 from p2pledger.primitives.responses.views import Actions, Income
 from tests.market.interplay.delays import funded, run_to
-from tests.market.interplay.test_event_order import ALICE, CONVERSION, MERGER, market, trade
+from tests.market.interplay.test_event_order import ALICE, BOB, CONVERSION, MERGER, market, trade
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, terms_of
 from tests.market.test_ballots import ask
 from tests.market.test_cash_ladder import assert_paid_as_foreseen, foreseen
 from tests.market.test_stop import stopped
-from tests.market.trading import TODAY, at
+from tests.market.trading import TODAY, at, instruct, salt
 
 
 def income(world, name):
@@ -64,6 +67,52 @@ def test_elected_bonds_are_not_forecast_to_be_redeemed(conversion_days, redeemed
     assert sum(foreseen(world, "issuer").values()) == 100_000 - due
     run_to(world, at(TODAY + 9))
     assert world.free("alice", CASH) - before == due
+
+
+def test_a_merger_is_forecast_on_the_outturns_of_an_earlier_one():
+    world = market()
+    announce(world, MERGER)
+    announce(world, terms_of(Kind.MERGER, outturn(CASH, "0.03"), asset=NEW_SHARE), days=1)
+    lines = ask(world, "alice", Outturns, "outturns", ALICE, b"").lines
+    assert [(line.asset, line.units) for line in lines] == [(SHARE, "1000"), (NEW_SHARE, "1000")]
+    days = assert_paid_as_foreseen(world, 4, "alice", "issuer")
+    assert [sum(days[name].values()) for name in ("alice", "issuer")] == [3_000, -6_000]
+
+
+def test_converted_bonds_are_not_forecast_to_be_called_too():
+    world = market()
+    conversion = announce(world, CONVERSION)
+    announce(world, terms_of(Kind.MERGER, outturn(CASH, 1), asset=BOND), days=1)
+    world.do(Elect(ALICE, conversion.id, BOND, 400), "alice")
+    days = assert_paid_as_foreseen(world, 4, "alice", "issuer")
+    assert [sum(days[name].values()) for name in ("alice", "issuer")] == [60_000, -160_000]
+
+
+@pytest.mark.parametrize("kind", [ActionKind.INTEREST, ActionKind.REDEMPTION])
+def test_a_split_changes_no_forecast_of_a_debt(kind):
+    world = market()
+    trade(world, BOND, 100, TODAY + 1)
+    announce(world, terms_of(Kind.SPLIT, outturn(BOND, 10), asset=BOND))
+    funded(world, BOND, TODAY + 2, kind, funding=10_000)
+    assert income(world, "alice") == 5_000
+    days = assert_paid_as_foreseen(world, 6, "alice", "bob", "issuer")
+    assert [sum(days[name].values()) for name in ("alice", "bob")] == [4_500, 5_500]
+
+
+def test_a_market_claim_is_forecast_on_the_units_after_a_split():
+    """Bob buys 100 shares ex dividend, and holds 200 on the record date."""
+    world = market()
+    dividend = AnnounceAction(account("issuer"), salt(), ActionKind.DIVIDEND, SHARE, 1, CASH, 5, TODAY + 3, TODAY + 4)
+    world.do(dividend := replace(dividend, ex_day=TODAY + 1), "issuer", "csdc")
+    world.do(FundAction(dividend.id, CASH, 20_000), "issuer")
+    world.pass_days(1)
+    sale = instruct("alice", [Leg(ALICE, BOB, SHARE, 100)], "bob", trade_day=TODAY + 1, settle_day=TODAY + 1)
+    world.do([sale, Affirm(sale.id, BOB, sale.digest)], "alice", "bob")
+    world.pass_days(1.1)
+    assert world.free("bob", SHARE) == 100
+    announce(world, MANDATORY["split"])
+    assert (income(world, "alice"), income(world, "bob")) == (10_000, 0)
+    assert sum(assert_paid_as_foreseen(world, 6, "alice", "bob")["alice"].values()) == 10_000
 
 
 def test_actions_that_a_stop_delays_say_what_they_wait_for():

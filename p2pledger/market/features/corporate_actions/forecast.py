@@ -17,7 +17,7 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.contracts.running import State
 from p2pledger.market.feature import CashFlow, UnknownFlows, direction
 from p2pledger.market.features.contracts.terms import FAULTS, calendar_of, resumed
-from p2pledger.market.features.corporate_actions import reorganisation_views
+from p2pledger.market.features.corporate_actions import forecast_outturns
 from p2pledger.market.features.corporate_actions.bonds import FIXINGS, BondRow, action_for, next_event
 from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
 from p2pledger.market.features.corporate_actions.views import units_due, unpaid_actions
@@ -61,7 +61,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
 
     A matched trade that has not settled moves the income of its units to the side that will be entitled to it.
     """
-    yield from reorganisation_views.cash_flows(read, accounts)
+    yield from forecast_outturns.cash_flows(read, accounts)
     books, calendar = read.books, days.calendar_of(read.version)
     trades = list(matched_legs(read, accounts))
     traded = {leg.asset for _, leg in trades}
@@ -85,19 +85,25 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow | Unkno
         return CashFlow(row.terms.money, day, amount, source, amount < 0 or not is_overdue)
 
     forecasts = {row.terms.id: UnitsForecast(read, row) for row in unpaid}
+    unpaid = [forecasts[row.terms.id].action for row in unpaid]
     income = Counter({row.terms.id: _income(read, forecasts[row.terms.id], row, accounts) for row in unpaid})
     reorganised = [row for row in unpaid if forecasts[row.terms.id].earlier]
     for key, claim in read.indexed(MARKET_CLAIMS, accounts):
         row = require_action(books, key[37:69])
         if row.status is not ActionStatus.WITHDRAWN:
             sign = direction(accounts, claim.creditor, claim.debtor)
-            yield flow(row, sign * payable(row.terms, claim.units), "market_claim")
+            forecast = forecasts.get(row.terms.id)
+            terms, units = (
+                (forecast.action.terms, forecast.claimed(claim.units)) if forecast else (row.terms, claim.units)
+            )
+            yield flow(row, sign * payable(terms, units), "market_claim")
     for trade, leg in trades:
         for row in (*actions[leg.asset], *(each for each in reorganised if each.terms.asset != leg.asset)):
             forecast = forecasts.get(row.terms.id)
             units = forecast.traded(leg.asset, leg.amount) if forecast else leg.amount
+            terms = forecast.action.terms if forecast else row.terms
             if units and _goes_to_receiver(row, trade.trade_day, trade.settle_day):
-                amount = direction(accounts, leg.taker, leg.giver) * payable(row.terms, units)
+                amount = direction(accounts, leg.taker, leg.giver) * payable(terms, units)
                 is_in_time = row.status is ActionStatus.ANNOUNCED and trade.settle_day <= row.terms.record_day
                 if is_in_time or row.terms.kind is ActionKind.REDEMPTION:
                     income[row.terms.id] += amount

@@ -11,7 +11,9 @@ from p2pledger.market.features.corporate_actions.event_order import earlier_even
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation, Step, require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
 from p2pledger.market.features.corporate_actions.reorganisation_views import expected_outturns, needs_of
+from p2pledger.market.features.corporate_actions.split_bonds import after_split
 from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
@@ -43,6 +45,10 @@ class UnitsForecast:
             if row.step <= Step.CONVERT_POSITIONS and not row.lapsed and not has_limits:
                 supply = row.circulating or circulating(books, terms.asset)
                 self.earlier.append((row, Change(books, terms, supply) if terms.is_mandatory else None))
+        self.action = action
+        """The action with its terms for these units."""
+        for _, change in self.earlier:
+            self.action = after_split(read.place, change, self.action) if change else self.action
 
     def held(self, account: bytes) -> int:
         """Return what an account will hold."""
@@ -66,6 +72,10 @@ class UnitsForecast:
         for _, change in self.earlier:
             _convert(amounts, change)
         return amounts[self._asset]
+
+    def claimed(self, units: int) -> int:
+        """Return the units that a market claim on the action will count."""
+        return self.traded(self._asset, units) if self._read.place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else units
 
     def supply(self) -> int:
         """Return the units that will circulate. Outturns exist already, and a tender only changes the holder."""

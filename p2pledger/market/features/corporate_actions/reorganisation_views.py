@@ -1,4 +1,4 @@
-"""Reorganisations in views, tasks and the cash ladder."""
+"""Reorganisations in views and tasks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.options import forecast_payouts
 from p2pledger.market.conditions.reorganisations import Change, Involved, conversion_of
-from p2pledger.market.feature import CashFlow
 from p2pledger.market.features.corporate_actions.event_order import earlier_events, elections_end_ms
 from p2pledger.market.features.corporate_actions.positions import Margin, Position, positions_after, positions_of
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
@@ -22,9 +21,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.stop import current_stop
-from p2pledger.market.reading import days
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.budget import cursor_of, page_of
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.actions import ActionKind
@@ -35,8 +32,6 @@ from p2pledger.primitives.responses.reorganisations import (
     WAITS,
     AssetAmount,
     OptionLine,
-    OutturnLine,
-    Outturns,
     ReorganisationStatus,
 )
 from p2pledger.primitives.responses.views import TaskLine
@@ -65,7 +60,7 @@ def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
         )
         for option, units in enumerate(row.elected, 1)
     )
-    needs = _amounts(read, needs_of(read, row))
+    needs = amounts_of(read, needs_of(read, row))
     return ReorganisationStatus(
         identifier, kind_of(terms), terms.asset, terms.by, terms.record_day, action.record_ms, terms.is_elective,
         options, needs, row.positions, _status(action, row), next_text(read, action, row),
@@ -146,7 +141,7 @@ def _decimal(read: Reading, asset: bytes, units: int) -> str:
     return decimal_text(units, read.decimals(asset))
 
 
-def _amounts(read: Reading, amounts: Mapping[bytes, int]) -> tuple[AssetAmount, ...]:
+def amounts_of(read: Reading, amounts: Mapping[bytes, int]) -> tuple[AssetAmount, ...]:
     return tuple(AssetAmount(asset, _decimal(read, asset, amount)) for asset, amount in amounts.items() if amount)
 
 
@@ -207,10 +202,15 @@ def announced_reorganisations(read: Reading) -> Iterator[tuple[ActionRow, Reorga
 
 
 def expected_outturns(
-    read: Reading, terms: AnnounceReorganisation, account: bytes
+    read: Reading, terms: AnnounceReorganisation, account: bytes, held: int | None = None
 ) -> Iterator[tuple[int, int, Counter[bytes]]]:
-    """Yield (option, units, outturns less the subscription money) of an account's elections, then of the rest."""
-    rest = read.books.holding(terms.asset, account).total
+    """Yield (option, units, outturns less the subscription money) of an account's elections, then of the rest.
+
+    ``held`` is what the account will have by then. If that is not today's holding, the rest counts as one position.
+    """
+    today = read.books.holding(terms.asset, account).total
+    rest = today if held is None else held
+    positions = positions_of(read.books, terms.asset, account) if rest == today else ()
     for option in range(1, terms.options + 1) if rest and terms.is_elective else ():
         if (row := read.books.row(Election, Election.key(election_id(terms.id, account, option)))) is not None:
             rest -= row.units
@@ -218,29 +218,9 @@ def expected_outturns(
             found.subtract({terms.money: row.paid} if row.paid else {})
             yield option, row.units, found
     if rest and terms.is_mandatory:
-        yield 0, rest, _by_default(read, terms, rest, positions_of(read.books, terms.asset, account))
+        yield 0, rest, _by_default(read, terms, rest, positions)
     elif rest:
         yield 0, rest, Counter({terms.asset: rest})
-
-
-def outturns(read: Reading, fields: Fields) -> Outturns:
-    """What announced reorganisations would bring a party's accounts, in pages."""
-    accounts = read.accounts_for("the outturns of", fields.binary("party", 32))
-    lines = (
-        OutturnLine(
-            account, terms.id, kind_of(terms), terms.asset, action.record_ms, option,
-            _decimal(read, terms.asset, units), _amounts(read, found),
-        )
-        for action, row in announced_reorganisations(read)
-        for terms in [row.terms]
-        for account in accounts
-        for option, units, found in expected_outturns(read, terms, account)
-    )  # fmt: skip
-    return Outturns(*page_of(sorted(lines, key=_position), _position, cursor_of(fields)))
-
-
-def _position(line: OutturnLine) -> bytes:
-    return line.effective_ms.to_bytes(8, "big") + line.action + line.account + bytes((line.option,))
 
 
 def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
@@ -260,26 +240,12 @@ def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[
     """Yield what the announcing account lacks, by asset."""
     terms = row.terms
     for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | needs_of(read, row)).items():
-        has = _funding(read, terms, asset) + read.books.holding(asset, terms.by).free
+        has = paid_in(read, terms, asset) + read.books.holding(asset, terms.by).free
         if has < max(need, 1):
             lacks = _units(read, asset, need - has) if need else "cash for fractions in"
             what = f"{_change(read, terms).title} lapses unless {read.called(terms.by)} provides {lacks}"
             yield TaskLine("fund_action", terms.id, terms.by, end_ms, f"{what} {asset_text(asset)}")
 
 
-def _funding(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:
+def paid_in(read: Reading, terms: AnnounceReorganisation, asset: bytes) -> int:
     return amount_in(read.books, asset, terms.by, Spot(Bucket.PAID_IN, terms.id))
-
-
-def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]:
-    """Yield the expected outturns. Those of a tender with limits are not agreed. Subscription money is not free."""
-    for action, row in announced_reorganisations(read):
-        terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
-        is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)
-        for account in accounts:
-            for _, _, found in expected_outturns(read, terms, account):
-                for asset, amount in (+found).items():
-                    yield CashFlow(asset, day, amount, "income", is_agreed)
-        if terms.by in accounts:
-            for asset, need in needs_of(read, row).items():
-                yield CashFlow(asset, day, _funding(read, terms, asset) - need, "issuer")

@@ -39,6 +39,13 @@ def _in_new_units(change: Change, action: ActionRow) -> ActionRow:
     return replace(action, terms=replace(terms, per=per.numerator, amount=terms.amount * per.denominator))
 
 
+def after_split(place: BlockContext, change: Change, action: ActionRow) -> ActionRow:
+    """Return an action as the followers of a reorganisation will leave it."""
+    is_debt = action.is_drawn or (place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and not action.terms.kind.has_ex_date)
+    is_split = change.is_rescaling and change.asset == action.terms.asset and action.status is ActionStatus.ANNOUNCED
+    return new if is_debt and is_split and _fits(new := _in_new_units(change, action)) else action
+
+
 def _fits(action: ActionRow) -> bool:
     return max(action.terms.per, action.terms.amount) <= U64_MAX
 

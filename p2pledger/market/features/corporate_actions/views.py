@@ -174,8 +174,9 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
     for key, claim in read.indexed(MARKET_CLAIMS, set(accounts)):
         identifier, row = key[37:69], require_action(read.books, key[37:69])
         if not row.ended_ms:
-            passed[identifier, claim.debtor] -= claim.units
-            passed[identifier, claim.creditor] += claim.units
+            units = UnitsForecast(read, row).claimed(claim.units)
+            passed[identifier, claim.debtor] -= units
+            passed[identifier, claim.creditor] += units
         elif claim.creditor in accounts and row.status is ActionStatus.PAID:
             what = f"it was paid, and {read.called(claim.debtor)} has to pass it on"
             lines.append(_income_line(read, identifier, row, claim.creditor, claim.units, what))
@@ -186,7 +187,7 @@ def income_lines(read: Reading, accounts: Collection[bytes]) -> list[IncomeLine]
             if units > 0:
                 note = ", on the units after earlier reorganisations" * bool(forecast.earlier)
                 what = _next(read, row) + note + waiting_text(read, row)
-                lines.append(_income_line(read, identifier, row, account, units, what))
+                lines.append(_income_line(read, identifier, forecast.action, account, units, what))
     return lines
 
 
