@@ -17,8 +17,9 @@ promised units and prospective holders count toward the limits for everyone else
 further validation; any other outcome withdraws it.
 
 Nobody chooses the *outturns* of a reorganisation. They reach every holder whatever their holder rules, and from rules
-version 6 on also every party that had a claim on the old units (``Movement.is_outturn``). The limit on a holder's
-share still applies if the old units were merely promised, because anybody can promise any number of them.
+version 6 on also every party that had a claim on the old units (``Movement.is_outturn``). That does not hold if a trade
+or a contract merely promised them, because anybody can promise any number. It meets all rules of a *successor*, which
+has replaced its units. An outturn that comes with the agreed units, as in a spin-off, meets the limit on a share.
 
 From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
 

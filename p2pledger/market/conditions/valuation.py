@@ -22,7 +22,7 @@ from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
-from p2pledger.market.conditions.reorganisations import Change, outturn_since
+from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
 from p2pledger.primitives.chain.versions import Gate
@@ -113,15 +113,16 @@ def owed_for(
 
     The debtor could sell or exercise rights before they lapse, and its creditor could not. So it owes their value, for
     which the parties may have agreed on ``publishers``. If the exercise is free it owes the first option, provided that
-    the creditor could have elected that.
+    the creditor could have elected that. Without a price it owes the rights until one is published (``lapse_of``).
     """
     terms = change.terms
     if terms.kind is not ReorganisationKind.EXERCISE or terms.default or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return change.outturn(units)
     exercise = Change(books, terms, change.circulating, 1)
     if terms.price:
-        value = int(units * _price_of_right(books, exercise, publishers))
-        return {terms.money: value} if value else {}
+        price = _price_of_right(books, exercise, publishers)
+        asset, amount = (terms.asset, units) if price is None else (terms.money, int(units * price))
+        return {asset: amount} if amount else {}
     try:
         for asset in exercise.others:
             claims.judge(books, place, asset, holder_of(books, creditor))
@@ -130,8 +131,8 @@ def owed_for(
     return exercise.outturn(units)
 
 
-def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...]) -> Fraction:
-    """Return its last price in the money of the subscription, or else what its exercise gains; 0 if unknown."""
+def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...]) -> Fraction | None:
+    """Return its last price in the money of the subscription, or else what its exercise gains; None if unknown."""
     terms, [share] = exercise.terms, exercise.parts
     for asset, ratio, cost in ((terms.asset, Fraction(1), Fraction(0)), (share.asset, share.ratio, exercise.price)):
         register = books.register(register_of(asset))
@@ -140,7 +141,14 @@ def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...
         with suppress(InvalidInput):
             price = Valuation(books, told, terms.money, terms.record_day, is_historic=True).price(asset)
             return ratio * max(price - cost, Fraction(0))
-    return Fraction(0)
+    return None
+
+
+def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:
+    """Return the exercise in which an asset has lapsed, if debts of it can still wait for their value."""
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not require_asset(books, asset).flags & AssetFlag.MATURED:
+        return None
+    return next((change for change in changes_since(books, asset) if change.terms.price), None)
 
 
 def owed_since(

@@ -25,6 +25,7 @@ RISKS: Final = {
     Gate.LIMITS_SPAN_REGISTERS: "A company can dilute its investors beyond its limits through a second register.",
     Gate.DAY_ORDERS_END_WITH_DAY: "After a stop or an outage, a day order can trade days later at its old price.",
     Gate.WAITING_ACTIONS_STAY_LOCAL: "One stuck reorganisation can hold up other securities and regulators' orders.",
+    Gate.FAULTS_END_NO_CONTRACT: "A bug in a node can dissolve a contract, or silently stop its margin calls.",
     Gate.ONLY_LIVE_PROGRAMS_COUNT: "Regulators cannot freeze an amount of a party that has deployed 256 programs.",
     Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
 }

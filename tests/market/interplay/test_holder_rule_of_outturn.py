@@ -1,6 +1,7 @@
 """A share spins off another that only qualified investors may acquire, while it is on repo, pledged or sold.
 
 Nobody has chosen the outturn, so it reaches everybody with a claim on the old units, whatever its holder rules.
+``test_outturns_as_a_loophole.py`` has the exception: a successor that a trade or a forward merely promises.
 """
 
 import pytest
@@ -154,14 +155,19 @@ def check_delivered(world, story, action):
 
 
 @pytest.mark.parametrize("action", ACTIONS)
-@pytest.mark.parametrize("story", [sale, venues_trade, title_transfer, forward_purchase, collateral, escrow, debt])
+@pytest.mark.parametrize("story", [title_transfer, collateral, escrow, debt])
 def test_every_claim_delivers_its_outturn(story, action) -> None:
     check_delivered(market(), story, action)
 
 
+@pytest.mark.parametrize("story", [sale, venues_trade, forward_purchase])
+def test_a_promise_delivers_the_outturn_that_comes_with_its_units(story) -> None:
+    check_delivered(market(), story, "spin_off")
+
+
 @pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.CASH], ids=lambda mode: mode.name)
 def test_a_venues_trade_delivers_its_outturn_in_every_mode(mode) -> None:
-    check_delivered(market(mode), venues_trade, "merger")
+    check_delivered(market(mode), venues_trade, "spin_off")
 
 
 @pytest.mark.parametrize("story", [sale, title_transfer, forward_purchase, escrow])

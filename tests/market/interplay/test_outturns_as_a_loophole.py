@@ -9,9 +9,11 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import Eligible, SecureContract
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovatedTerms, NovateRepo, OpenRepo, RepoKind
-from p2pledger.primitives.market.restrictions import RestrictTransfers
+from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.encumbered import AUDITOR, loan, price
+from tests.market.encumbered import AUDITOR, contract, loan, price
 from tests.market.interplay import test_holder_rule_of_outturn as stories
 from tests.market.interplay.test_holder_rule_of_outturn import ACTIONS, ALICE, BOB, CSDC, DAVE, QUALIFIED
 from tests.market.market_world import CASH, SHARE, account, founded
@@ -19,7 +21,7 @@ from tests.market.netting import house
 from tests.market.reorganising import NEW_SHARE, reorganise, with_outturns
 from tests.market.trading import TODAY, salt
 
-MERGER = ACTIONS["merger"][0]
+ISSUER, MERGER = account("issuer"), ACTIONS["merger"][0]
 CEILING = SetHolderRules(CSDC, NEW_SHARE, most_share_ppm=50)
 """50 of the 1,000,000 new shares."""
 
@@ -85,12 +87,75 @@ def test_a_debtor_cannot_void_its_pledged_outturns_by_pledging_one_more() -> Non
 
 
 @pytest.mark.parametrize("is_founder", [False, True])
-def test_a_trade_delivers_restricted_outturns_unless_its_seller_is_a_founder(is_founder) -> None:
+def test_a_trade_delivers_a_restricted_spin_off_unless_its_seller_is_a_founder(is_founder) -> None:
     world = with_outturns(founded())
     founders = (ALICE,) * is_founder
-    world.do(RestrictTransfers(account("issuer"), NEW_SHARE, CASH, founders), "issuer", "csdc")
+    world.do(RestrictTransfers(ISSUER, NEW_SHARE, CASH, founders), "issuer", "csdc")
     next(stories.sale(world))
-    reorganise(world, MERGER)
+    reorganise(world, ACTIONS["spin_off"][0])
     world.pass_days(3)
     assert (world.free("bob", NEW_SHARE), world.free("bob", CASH)) == ((0, 50_000) if is_founder else (100, 47_000))
     world.refuse("transfer_restricted", Transfer(ALICE, BOB, NEW_SHARE, 1), "alice")
+
+
+BARS = {
+    "eligibility": (QUALIFIED, SetHolderRules(CSDC, NEW_SHARE)),
+    "holder count": (SetHolderRules(CSDC, NEW_SHARE, most_holders=2), SetHolderRules(CSDC, NEW_SHARE, most_holders=9)),
+    "first refusal": (RestrictTransfers(ISSUER, NEW_SHARE, CASH), LiftRestrictions(ISSUER, NEW_SHARE, 1)),
+}
+
+
+def barred(story, bar, mode=stories.NettingMode.BOTH):
+    """Bob has a claim on old shares, and the bar keeps him from the successor."""
+    world = with_outturns(house.house(mode, alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
+    world.do([price(0, "2"), BARS[bar][0]], "auditor", "csdc", *["issuer"] * (bar == "first refusal"))
+    story(world)
+    reorganise(world, MERGER)
+    world.pass_days(3)
+    assert check_invariants(world.version) == miscounts(world.books) == []
+    return world
+
+
+FORWARD = {
+    "contractType": "FXOUT", "contractRole": "RPA", "maturityDate": day_text(TODAY + 2), "gracePeriod": "P0D",
+    "currency": asset_text(SHARE), "notionalPrincipal": "70", "currency2": asset_text(CASH),
+    "notionalPrincipal2": "140",
+}  # fmt: skip
+"""A side that was at fault would default at once."""
+PROMISES = {
+    "trade": lambda world: next(stories.sale(world)),
+    "venue's trade": lambda world: next(stories.venues_trade(world)),
+    "forward": lambda world: world.do(contract(BOB, ALICE, **FORWARD), "alice", "bob"),
+}
+
+
+@pytest.mark.parametrize("bar", BARS)
+@pytest.mark.parametrize("promise", PROMISES)
+def test_a_promise_waits_until_the_successors_rules_allow_it(promise, bar) -> None:
+    units, cost = (70, 14_000) if promise == "forward" else (100, 3_000)
+    world = barred(PROMISES[promise], bar)
+    assert (world.free("bob", NEW_SHARE), world.holding("bob", CASH).total) == (0, 50_000)
+    world.do(BARS[bar][1], "csdc", *["issuer"] * (bar == "first refusal"))
+    world.pass_days(1.1)
+    assert (world.free("bob", NEW_SHARE), world.holding("bob", CASH).total) == (units, 50_000 - cost)
+
+
+@pytest.mark.parametrize("mode", [stories.NettingMode.GROSS, stories.NettingMode.CASH], ids=lambda mode: mode.name)
+def test_no_mode_of_netting_passes_the_successors_rules(mode) -> None:
+    assert barred(PROMISES["venue's trade"], "eligibility", mode).free("bob", NEW_SHARE) == 0
+
+
+@pytest.mark.parametrize("bar", BARS)
+def test_a_repo_that_has_not_started_brings_no_successor_past_its_rules(bar) -> None:
+    assert barred(lambda world: next(later_repo(world)), bar).free("bob", NEW_SHARE) == 0
+
+
+@pytest.mark.parametrize("bar", BARS)
+def test_a_lender_gets_the_successor_of_its_shares_back(bar) -> None:
+    def lend(world):
+        agreed = loan(BOB, ALICE, 3, currency=asset_text(SHARE), notionalPrincipal="100")
+        world.do([Transfer(ALICE, BOB, SHARE, 100), agreed], "alice", "bob")
+        world.pass_days(1.1)
+        assert world.free("bob", SHARE) == 0
+
+    assert barred(lend, bar).free("bob", NEW_SHARE) == 100

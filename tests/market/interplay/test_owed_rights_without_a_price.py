@@ -13,6 +13,7 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import asset_text
 from tests.market.encumbered import loan, price
+from tests.market.interplay.test_event_order import tasks
 from tests.market.interplay.test_failing_seller_of_rights import (
     ALICE,
     BOB,
@@ -27,7 +28,7 @@ from tests.market.interplay.test_failing_seller_of_rights import (
     sold_cum_rights,
     trade,
 )
-from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
 from tests.market.test_reorganised_business import forward, payment, repo
 from tests.market.trading import TODAY, leg, matched
@@ -53,6 +54,49 @@ def test_rights_are_worth_what_their_exercise_gains(world, claim, share_price, v
     reorganise(world, LAPSE)
     world.pass_days(2)
     assert gains(world, before) == ({debtor: paid - value, creditor: value - paid} if value else {})
+
+
+def value_later(world, debtor, value, rights=RIGHTS, **terms):
+    """The rights lapse without any price, which is published 5 days late. Return the gains until then and after."""
+    before, lapse = cash(world), reorganise(world, replace(LAPSE, asset=rights, **terms))
+    world.pass_days(5)
+    meanwhile, before = gains(world, before), cash(world)
+    assert any("the depository publishes their last price" in str(line) for line in tasks(world, debtor))
+    closing_price(world, value, rights, lapse.record_day)
+    world.pass_days(1)
+    assert not any(world.books.rows(Obligation))
+    return meanwhile, gains(world, before)
+
+
+@pytest.mark.parametrize("value", [0, 2])
+def test_a_debt_of_rights_without_any_price_waits_for_one(world, value) -> None:
+    debt(world)
+    paid = {"alice": -10_000 * value, "bob": 10_000 * value} if value else {}
+    assert value_later(world, "alice", str(value)) == ({}, paid)
+
+
+def test_a_forward_in_rights_without_any_price_waits_for_one(world) -> None:
+    forward(world, "alice", 2)  # 70 rights for 140.00.
+    assert value_later(world, "alice", "2.5") == ({}, {"alice": -3_500, "bob": 3_500})
+
+
+@pytest.mark.parametrize("claim", [lent, sold_cum_rights])
+def test_rights_that_are_not_passed_on_wait_for_their_price(world, claim) -> None:
+    """Each of 100 shares brings three rights."""
+    debtor, creditor = claim(world)
+    payment(world, ActionKind.RIGHTS, NEW_SHARE)
+    world.pass_days(1.1)
+    if claim is lent:
+        world.do(Transfer(DAVE, BOB, SHARE, 100), "dave")
+    _, paid = value_later(world, debtor, "0.25", NEW_SHARE, outturns=(outturn(BOND, 1),))
+    assert paid == {debtor: -300 * 25, creditor: 300 * 25}
+
+
+def test_a_repo_buyer_owes_collateral_that_has_lapsed_without_any_price(world) -> None:
+    repo(world, RepoKind.TITLE_TRANSFER, days=10)
+    world.pass_days(8)  # The agreed price is too old for a lapse.
+    _, paid = value_later(world, "bob", "1.5")
+    assert paid == {"bob": -15_000, "alice": 15_000}
 
 
 def test_a_repo_buyer_that_exercises_the_collateral_returns_its_agreed_value(world) -> None:

@@ -180,7 +180,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
             owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
             claim = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
-            owe(books, place, *claim, is_outturn=row.is_outturn(asset))
+            owe(books, place, *claim, is_outturn=row.is_outturn(books, place, asset))
     for asset, amount in left.items() if unpaid and not is_forfeit else ():
         claim = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
         owe(books, place, *claim, secures=unpaid, is_outturn=asset in outturns)

@@ -26,6 +26,8 @@ from collections.abc import Sequence
 from p2pledger.engine.ledger.books import Books, Mark
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.reorganisations import changes_since
+from p2pledger.market.conditions.restrictions import require_deliverable
+from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.close_out import set_off, wind_up
@@ -58,10 +60,10 @@ from p2pledger.market.features.contracts.rows import (
     wake,
 )
 from p2pledger.market.features.contracts.terms import (
-    FAULTS,
     RETRY_MS,
     calendar_of,
     cost_of,
+    faults_of_terms,
     named_assets,
     next_ms,
     recorded_progress,
@@ -146,14 +148,14 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
                 cost = _attempt(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
             else:
                 _settle(books, place, row if row.owed else _stepped(books, place, row, contract, asked_ms), contract)
-    except FAULTS as error:
+    except faults_of_terms(place) as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + RETRY_MS)
         elif not place.has(Gate.CONTRACT_DEBTS_SURVIVE):
             end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
-        elif contract is None:  # Its debts are unknown, so it must not end.
-            raise
+        elif contract is None or (isinstance(error, Refused) and place.has(Gate.FAULTS_END_NO_CONTRACT)):
+            raise  # Its debts are unknown, or its terms are not the cause. So it must not end.
         else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
             _end_early(books, place, books.mark(), row, row, contract, b"")
     return cost + cost_of(contract)
@@ -302,6 +304,16 @@ def _settle(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         default(books, place, reference, row, contract, owed, *short)
 
 
+def _is_barred(books: Books, place: BlockContext, row: ContractRow, owed: Owed) -> bool:
+    """Return whether a reorganisation has left a payment in rights without a price, or in a restricted successor."""
+    if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and row.is_successor(books, owed.asset):
+        try:
+            require_deliverable(books, owed.asset, owed.payer, row.other(owed.payer))
+        except Refused:
+            return True
+    return lapse_of(books, place, owed.asset) is not None
+
+
 def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[Owed]) -> tuple[set[bytes], bool]:
     """Make all open payments or none; those in ``secured`` come from collateral first.
 
@@ -311,9 +323,12 @@ def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[
     mark, short, is_forbidden, purpose = books.mark(), set(), False, Purpose(row, row.terms.id)
     for each in row.owed:
         asset, payer, pledged = each.asset, each.payer, 0
+        if _is_barred(books, place, row, each):
+            is_forbidden = True
+            continue
         if each in secured:
             pledged = min(each.total, amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id)))
-        route, is_outturn = (payer, FREE_SPOT, row.other(payer), FREE_SPOT), row.is_outturn(asset)
+        route, is_outturn = (payer, FREE_SPOT, row.other(payer), FREE_SPOT), row.is_outturn(books, place, asset)
         rest = Movement(
             asset, *route, each.total - pledged, Cause.OWNER, 0, purpose, is_owed=True, is_outturn=is_outturn
         )

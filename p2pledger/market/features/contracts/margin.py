@@ -38,12 +38,12 @@ from p2pledger.market.features.contracts.rows import (
     require_contract,
 )
 from p2pledger.market.features.contracts.terms import (
-    FAULTS,
     LOANS,
     RETRY_MS,
     calendar_of,
     cost_of,
     end_of,
+    faults_of_terms,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -120,7 +120,7 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     try:
         contract = row.contract(books, place)
         _adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
-    except FAULTS as error:
+    except faults_of_terms(place) as error:
         books.back_to(mark)
         untold = error.what if isinstance(error, InvalidInput) and error.code == "not_observed" else ""
         _wake(books, replace(margin, untold=untold), place.time_ms + RETRY_MS)

@@ -1,4 +1,4 @@
-"""Cash in place of a redeemed bond that a contract still has to deliver."""
+"""Cash in place of a redeemed bond or of lapsed rights that a contract still has to deliver."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
+from p2pledger.market.conditions.valuation import lapse_of, owed_for
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
 )
@@ -22,6 +23,8 @@ def with_proceeds(
 ) -> tuple[Counter[bytes], int, bool]:
     """Replace the units of redeemed bonds that the deliverer no longer has with their redemption money.
 
+    Rights that have lapsed without a price are replaced with their value, once it is published.
+
     ``amounts`` are signed as in ``ContractRow.owed_to_by``. If the issuer paid only a part, the deliverer's claim for
     the rest is assigned to the other side. Also return the number of redemptions applied, and whether a claim was
     assigned: the caller undoes that unless the contract settles or ends.
@@ -31,6 +34,10 @@ def with_proceeds(
         if not has_matured(books, asset):
             continue
         sign, payer = (1, row.terms.other) if amount > 0 else (-1, row.terms.by)
+        if lapse := lapse_of(books, place, asset):
+            value = owed_for(books, place, lapse, abs(found.pop(asset)), row.other(payer))
+            found.update({each: sign * units for each, units in value.items()})
+            continue
         held = books.holding(asset, payer).free + amount_in(books, asset, payer, Spot(Bucket.PLEDGED, row.terms.id))
         missing = abs(amount) - held
         action = redeeming_action(books, asset) if missing > 0 else None

@@ -9,7 +9,7 @@ from typing import Annotated, ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.valuation import owed_since
@@ -17,6 +17,7 @@ from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.terms import (
     FAULTS,
+    LOANS,
     named_assets,
     recorded_progress,
     resumed,
@@ -143,9 +144,20 @@ class ContractRow(PartRow):
                 found[each] += units if amount > 0 else -units
         return found
 
-    def is_outturn(self, asset: bytes) -> bool:
-        """Return whether it pays in an asset only because of a reorganisation."""
+    def _is_unnamed(self, asset: bytes) -> bool:
         return bool(self.basis_ms) and asset not in named_assets(self.decoded_terms())
+
+    def is_successor(self, books: Books, asset: bytes) -> bool:
+        """Return whether an asset has replaced units that it merely promised. A lender gets its units back."""
+        if not self._is_unnamed(asset) or (terms := self.decoded_terms()).contractType in LOANS:
+            return False
+        return any(row.flags & AssetFlag.MATURED for each in named_assets(terms) if (row := books.asset(each)))
+
+    def is_outturn(self, books: Books, place: BlockContext, asset: bytes) -> bool:
+        """Return whether it pays in an asset only because of a reorganisation, and is exempt from its holder rules."""
+        return (
+            place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and self._is_unnamed(asset) and not self.is_successor(books, asset)
+        )
 
     def known_progress(self, books: Books, place: BlockContext) -> bytes:
         """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""

@@ -42,6 +42,7 @@ __all__ = [
     "calendar_of",
     "cost_of",
     "end_of",
+    "faults_of_terms",
     "judging_terms",
     "next_ms",
     "require_few_events",
@@ -51,7 +52,7 @@ __all__ = [
 ]
 
 FAULTS: Final = (InvalidInput, PeerFault, ArithmeticError, LookupError, TypeError, ValueError)
-"""What may come of terms that somebody wrote. No node stops for it: the terms are refused, or the contract ends."""
+"""What may come of terms that somebody wrote, or of a bug. Scheduled tasks catch ``faults_of_terms`` instead."""
 RETRY_MS: Final = 3_600_000
 """Between two tries to pay, or to learn a price."""
 LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM"})
@@ -235,6 +236,11 @@ def end_of(moment: int, period: Cycle | None) -> int:
         return later(moment, period) if period else moment
     except InvalidInput:
         return MONTHS[-1] * DAY
+
+
+def faults_of_terms(place: BlockContext) -> tuple[type[Exception], ...]:
+    """Return the errors that say that accepted terms cannot be computed. Any other is a bug, and parks the task."""
+    return (InvalidInput,) if place.has(Gate.FAULTS_END_NO_CONTRACT) else FAULTS
 
 
 @contextmanager

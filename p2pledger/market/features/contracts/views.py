@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
+from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.contracts.moments import day_of
 from p2pledger.market.contracts.observed import UnnamedValue
 from p2pledger.market.contracts.running import State
@@ -161,6 +162,8 @@ def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
             f"{asset_text(each.asset)}"
             for each in row.owed
         )
+        if any(lapse_of(read.books, read.place, each.asset) for each in row.owed):
+            owed += "; the lapsed rights are valued when the depository publishes their last price"
         late = {each.account for each in row.clocks if not each.is_stopped}
         return operation, late or {each.payer for each in row.owed}, f"{owed}; {again}{_deadlines(read, row)}"
     try:

@@ -42,10 +42,10 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.terms import (
-    FAULTS,
     RETRY_MS,
     calendar_of,
     cost_of,
+    faults_of_terms,
     judging_terms,
     next_ms,
     recorded_progress,
@@ -244,7 +244,7 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
         contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
         row = replace(row, progress=recorded_progress(contract, state))
         _go_on(books, as_of, replace(row, untold=""), contract)
-    except FAULTS as error:
+    except faults_of_terms(place) as error:
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             _wake(books, place, replace(row, untold=error.what), place.time_ms + RETRY_MS)

@@ -29,7 +29,9 @@ from p2pledger.market.conditions.debts import Collection, collect_at, collection
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.omnibus import credit_customer
 from p2pledger.market.conditions.pools import add_income, pool_of
+from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.features.obligations.income import assign_unpaid, awaits_claim
+from p2pledger.market.features.obligations.reorganisation import convert_debt
 from p2pledger.market.features.obligations.rows import (
     DebtCause,
     Obligation,
@@ -105,9 +107,13 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     batch = list(islice(books.rows(OwedBy, OwedBy.prefix(debtor, asset), queue.after or None), _BATCH))
     after = batch[-1][0] if len(batch) == _BATCH else b""
     redemption, actions = redeeming_action(books, asset), len(open_actions_of(books, asset))
+    lapse = lapse_of(books, place, asset)
     for _, entry in batch:
         identifier = entry.obligation
         row = claim_income(books, place, identifier, listed(books, identifier))
+        if lapse is not None:  # The price of these rights may have been published since.
+            convert_debt(books, place, lapse, identifier, row)
+            continue
         if is_retained(books, row):
             continue
         row = end_retention(books, identifier, row)

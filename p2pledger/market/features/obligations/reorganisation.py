@@ -21,15 +21,19 @@ from p2pledger.primitives.frozen_records import replace
 def _keep_retained(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
     """Let retained collateral secure the new debts too, before the old one ends."""
     if change.asset in row.secures:
-        assets = *row.secures, *change.others, *owed_for(books, place, change, U64_MAX, row.debtor)
+        owed = owed_for(books, place, change, U64_MAX, row.debtor)
+        is_unvalued = change.asset in owed and not change.kept
+        assets = *row.secures, *change.others, *([change.terms.money] if is_unvalued else owed)
         books.put(Obligation, key, replace(row, secures=tuple(dict.fromkeys(assets))))
 
 
 def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
-    if row.asset != change.asset:
-        return
-    identifier = key[1:33]
-    row = claim_income(books, place, identifier, row)
+    if row.asset == change.asset:
+        convert_debt(books, place, change, key[1:33], claim_income(books, place, key[1:33], row))
+
+
+def convert_debt(books: Books, place: BlockContext, change: Change, identifier: bytes, row: Obligation) -> None:
+    """Replace an obligation by those that ``owed_for`` gives."""
     outturn = owed_for(books, place, change, row.amount, row.creditor)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
     for asset, amount in outturn.items():

@@ -9,6 +9,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.debts import Payable
+from p2pledger.market.conditions.valuation import lapse_of
 from p2pledger.market.feature import CashFlow, Receivable
 from p2pledger.market.features.obligations.rows import (
     Claimable,
@@ -83,6 +84,8 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
                 sentence, is_due = sentence + ", to be returned when the debt that it secures has ended", False
             elif row.cause is DebtCause.HELD:
                 sentence, is_due = sentence + ", to be paid as soon as the creditor may receive it", False
+            elif lapse_of(read.books, read.place, row.asset):
+                sentence, is_due = sentence + ", to be valued when the depository publishes their last price", False
             if number == _MAX_TASKS:
                 sentence += "; `p2pledger market obligation list` lists the others"
             yield TaskLine(

@@ -2,8 +2,8 @@
 
 A pledge covers what its spot has received. Under a transfer of title, and before the start, the equivalent securities
 are the outturns of the repo's own units, whoever holds them now. A repo that has not started is cancelled if nothing
-replaces its collateral, or if an outturn limits a holder's share. A buyer owes the value of rights that lapse while it
-has the title, or owes them as income.
+replaces its collateral, or if an outturn has rules that a mere promise must meet (``conditions/holders.py``). A buyer
+owes the value of rights that lapse while it has the title, or owes them as income.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.reorganisations import Change
+from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.obligations.rows import DebtCause, owe
@@ -87,21 +88,27 @@ def _owed(
 
 
 def _has_limited_outturn(books: Books, place: BlockContext, change: Change) -> bool:
-    """Collateral passes the limit on a holder's share, which units that are merely promised must not."""
-    rules = (books.row(HolderRules, asset) for asset in change.others)
-    return place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and any(each and each.most_share_ppm for each in rules)
+    """Collateral passes the rules of an outturn, which units that are merely promised must not."""
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return False
+    rules = {asset: books.row(HolderRules, asset) for asset in change.others}
+    if change.kept:
+        return any(each and each.most_share_ppm for each in rules.values())
+    return any(each or is_restricted(books, asset) for asset, each in rules.items())
 
 
 def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow) -> RepoRow:
     old, others = row.collateral[change.asset], row.collateral | {change.asset: 0}
     outturn = _owed(books, place, change, old, row.seller, row.agreement) if row.is_running else change.outturn(old)
     fitting = {asset: min(units, U64_MAX - others.get(asset, 0)) for asset, units in outturn.items()}
+    if not change.kept:  # Rights that wait for their price are no collateral.
+        fitting.pop(change.asset, 0)
     after = row.exchanging(change.asset, fitting)
     if not row.is_running:
         is_sound = after.units and fitting == outturn and not _has_limited_outturn(books, place, change)
         return after if is_sound else replace(row, status=RepoStatus.CANCELLED)
     for asset, units in outturn.items():  # No account holds more, so the rest is owed at once.
-        owe(books, place, row.buyer, row.seller, asset, units - fitting[asset], DebtCause.REPO, row.id)
+        owe(books, place, row.buyer, row.seller, asset, units - fitting.get(asset, 0), DebtCause.REPO, row.id)
     return after
 
 
@@ -122,7 +129,7 @@ def _follow_income(books: Books, place: BlockContext, change: Change, key: bytes
     """Convert manufactured income that is owed in rights. Outturns in other assets become obligations."""
     if row.money == change.asset:
         outturn = _owed(books, place, change, row.total, row.payee, row.agreement)
-        kept = outturn.pop(change.asset, 0)
+        kept = outturn.pop(change.asset, 0) if change.kept else 0
         put_debt(books, row.owing(kept, row.total_units), row.next_ms if kept else 0)
         for asset, amount in outturn.items():
             owe(books, place, row.payer, row.payee, asset, amount, DebtCause.REPO, row.id, is_outturn=True)

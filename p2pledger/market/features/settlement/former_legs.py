@@ -44,9 +44,9 @@ def agreed_legs(books: Books, identifier: bytes, row: InstructionRow) -> list[Le
 
 
 def outturn_assets(books: Books, identifier: bytes, row: InstructionRow, legs: Iterable[LegRow]) -> set[bytes]:
-    """Return the assets that only a transformation has brought into an open instruction's legs."""
-    agreed = {leg.asset for leg in agreed_legs(books, identifier, row)}
-    return {leg.asset for leg in legs} - agreed if agreed else set()
+    """Return the assets that a transformation has added to the agreed ones; none if it has replaced one of these."""
+    agreed, present = {leg.asset for leg in agreed_legs(books, identifier, row)}, {leg.asset for leg in legs}
+    return present - agreed if agreed and agreed <= present else set()
 
 
 def put_former_legs(books: Books, identifier: bytes, legs: Iterable[FormerLeg]) -> None:

@@ -78,8 +78,9 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
         is_firm = _faces_central_counterparty(books, row, legs)
         is_lost = not all(outturns.values()) and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)
         if is_lost and not _is_buyer_failing(books, identifier, row, {legs[at].giver for at in outturns}):
-            outturns = {at: owed_for(books, place, change, legs[at].amount, legs[at].taker) for at in outturns}
-            is_firm = False
+            owed = {at: owed_for(books, place, change, legs[at].amount, legs[at].taker) for at in outturns}
+            # Rights without a published price are worth the trade's own, so the buyer keeps its money.
+            outturns, is_firm = {at: {} if change.asset in each else each for at, each in owed.items()}, False
         problem = obstacle(books, identifier, row, outturns, is_firm=is_firm)
     if problem:
         close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, f"{change.title}: {problem}")

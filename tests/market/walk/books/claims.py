@@ -138,7 +138,7 @@ class Claims:
                     and self._is_paid_for_nothing(task.before, key[1], old)
                 ):
                     yield f"a trade of {name(old[0].debtor)} goes on without a delivery, and its buyer has not failed"
-                due = self._gains(old, slack)
+                due = self._gains(old, slack, task.rules_version)
                 if key[0] == "repo":
                     _redeem_lent_outturns(task.after, due, old, now[key])
             for claims, sign in ((now[key], 1), (old, -1)):
@@ -154,8 +154,8 @@ class Claims:
     def end(self, books: Books, place: BlockContext) -> Iterator[str]:
         now, asset = claims_in(books), self.outturns.terms.asset
         for key, old in self.waiting.items():
-            slack = Counter()
-            if now[key] == old and any(abs(gain) > slack[at] for at, gain in self._gains(old, slack).items()):
+            gains = self._gains(old, slack := Counter(), place.rules_version)
+            if now[key] == old and any(abs(gain) > slack[at] for at, gain in gains.items()):
                 yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
         for (order, account), spots in self.frozen.items():
             if not books.row(OrderRow, order).stands_at(place.time_ms):
@@ -173,11 +173,13 @@ class Claims:
                 elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
 
-    def _gains(self, claims: list[Claim], slack: Counter) -> Counter:
+    def _gains(self, claims: list[Claim], slack: Counter, rules_version: int) -> Counter:
         """A call draws a position's units by lot, and the claims on one position share its rounding."""
         gains, terms = Counter(), self.outturns.terms
         for each in claims:
-            if each.asset != terms.asset:
+            # No depository publishes prices here, so a debt of rights outlives their lapse.
+            waits = terms.price and rules_version >= 6 and each.is_firm and not each.is_backed
+            if each.asset != terms.asset or waits:
                 continue
             for asset, gain in self.outturns.of_claim(abs(each.amount)).items():
                 gains[each.debtor, each.creditor, asset] += gain if each.amount > 0 else -gain
