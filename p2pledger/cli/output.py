@@ -51,7 +51,6 @@ Line = TypeVar("Line")
 Column: TypeAlias = tuple[str, Callable[[Line], object]]
 """A title, and the function that gives the cell of a line. The title begins with ``+`` if only CSV has the column, or
 with ``-`` if only the table has it, and then with ``>`` for numbers. A table leaves a title in parentheses blank."""
-_DATE = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _NUMBER = re.compile(r"[+-]?[0-9][0-9,]*(\.[0-9]+)?")
 _csv_stream: ContextVar[TextIO | None] = ContextVar("csv_stream", default=None)
 
@@ -210,21 +209,13 @@ def _csv_value(title: str, value: object) -> str | Decimal:
     return Decimal(text.replace(",", "")) if title.startswith(">") and _NUMBER.fullmatch(text) else text
 
 
-def print_csv(titles: Sequence[str], rows: Iterable[Sequence[str | Decimal]]) -> None:
-    """Print CSV in UTF-8 with a byte order mark. Text is quoted so that a spreadsheet does not execute it."""
-    from p2pledger.oversight.data.formats import text_cell
-
-    def cell(value: str | Decimal) -> str:
-        if isinstance(value, Decimal):
-            return f"{value:f}"
-        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+def print_csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+    """Print CSV in UTF-8. A stream continues without ``titles``."""
+    from p2pledger.primitives.text.csv_writer import csv_lines
 
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")
-    if titles:  # A stream continues without them.
-        sys.stdout.write(f"\ufeff{','.join(titles)}\r\n")
-    for row in rows:
-        sys.stdout.write(",".join(map(cell, row)) + "\r\n")
+    sys.stdout.writelines(csv_lines(titles, rows))
     sys.stdout.flush()
 
 

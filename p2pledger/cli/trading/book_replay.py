@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import re
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict
 from decimal import Decimal
 from pathlib import Path
@@ -16,6 +15,7 @@ import typer
 from p2pledger.cli.options import CsvOption, JsonOption
 from p2pledger.cli.output import ExitCode, command, counted, emit, one_format, say, table
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.csv_writer import compact_csv
 
 if TYPE_CHECKING:
     from p2pledger.lab.book_replay.files import Row
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 _TRADES: Final = ("row", "buy_order", "sell_order", "price", "quantity")
 _INDICATIVE: Final = ("after_row", "price", "volume", "buy_surplus")
 _DEPTH: Final = ("after_row", "trades", "bid_total", "ask_total", "bids", "asks")
-_PLAIN_CELL: Final = re.compile(r"(-?\d|\w)[\w.@ /:-]*|")
-"""It needs no quotes, and no spreadsheet takes it for a formula."""
 _ROWS_HELP: Final = "rows such as 139,200-210, or a CSV file with a column after_row"
 _PROGRESS_EVERY_S: Final = 5.0
 
@@ -88,9 +86,9 @@ def replay(
     options = {"stops": {*priced, *shown}, "levels": levels, "validators": validators, "progress": _progress(len(rows))}
     result = trio.run(partial(run.replay, rows, terms, **options))  # type: ignore[arg-type]
     if indicative:
-        indicative.write_text(_csv(_INDICATIVE, _indicative_rows(result, priced)), encoding="utf-8")
+        indicative.write_text(compact_csv(_INDICATIVE, _indicative_rows(result, priced)), encoding="utf-8")
     if depth:
-        depth.write_text(_csv(_DEPTH, _depth_rows(result, shown)), encoding="utf-8")
+        depth.write_text(compact_csv(_DEPTH, _depth_rows(result, shown)), encoding="utf-8")
     _print_trades(result, terms, form, len(rows))
     _report(result, rows, validators)
 
@@ -166,12 +164,8 @@ def _indicative_rows(result: Replayed, numbers: Sequence[int]) -> Iterator[tuple
     for number in numbers:
         found = result.books[number].indicative
         assert found is not None, "a book in a call has no indicative line"
-        yield (
-            number,
-            found.price,
-            _quantity(found.volume),
-            "-" * (found.surplus_side == "sell") + _quantity(found.surplus),
-        )
+        surplus = "-" * (found.surplus_side == "sell") + _quantity(found.surplus)
+        yield number, Decimal(found.price) if found.price else None, Decimal(_quantity(found.volume)), Decimal(surplus)
 
 
 def _depth_rows(result: Replayed, numbers: Sequence[int]) -> Iterator[tuple[object, ...]]:
@@ -181,18 +175,8 @@ def _depth_rows(result: Replayed, numbers: Sequence[int]) -> Iterator[tuple[obje
         sides = (
             " ".join(f"{_quantity(each.quantity)}@{each.price}" for each in side) for side in (book.bids, book.asks)
         )
-        yield number, ticker.trades, _quantity(ticker.bid_total), _quantity(ticker.ask_total), *sides
-
-
-def _csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Unlike other lists, these are made for ``diff``: quotes and a byte order mark come only where needed."""
-    from p2pledger.oversight.data.formats import text_cell
-
-    lines = (
-        ",".join(x if _PLAIN_CELL.fullmatch(x) else text_cell(x) for x in map(str, row)) for row in (titles, *rows)
-    )
-    text = "\n".join(lines) + "\n"
-    return text if text.isascii() else f"\ufeff{text}"
+        totals = (Decimal(_quantity(each)) for each in (ticker.bid_total, ticker.ask_total))
+        yield number, ticker.trades, *totals, *sides
 
 
 def _print_trades(result: Replayed, terms: Terms, form: str, count: int) -> None:
@@ -214,7 +198,7 @@ def _print_trades(result: Replayed, terms: Terms, form: str, count: int) -> None
         emit("p2pledger.book_replay/1", {**values, "findings": result.findings})
     elif form == "csv":
         sys.stdout.reconfigure(encoding="utf-8")  # type: ignore[union-attr]
-        sys.stdout.write(_csv(_TRADES, trades))
+        sys.stdout.write(compact_csv(_TRADES, [(*each[:3], *map(Decimal, each[3:])) for each in trades]))
     elif trades:
         print(table(_TRADES, trades, right=("row", "price", "quantity")))
 

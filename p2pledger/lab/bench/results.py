@@ -11,8 +11,6 @@ read up to the last run that ended.
 
 from __future__ import annotations
 
-import csv
-import io
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
@@ -22,6 +20,7 @@ from typing import Any, Final, Self
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.csv_writer import compact_csv
 from p2pledger.primitives.text.saved_text import json_of
 
 __all__ = ["SCHEMA", "Results"]
@@ -125,11 +124,8 @@ class Results:
         """The rows of the runs that are in, whether others follow or not."""
         self.rows = [dict(row) for row in rows]
         if self.rows:
-            table = io.StringIO()
-            writer = csv.DictWriter(table, list(self.rows[0]), lineterminator="\n")
-            writer.writeheader()
-            writer.writerows(self.rows)
-            _write(self.folder / "rows.csv", table.getvalue())
+            titles = list(dict.fromkeys(title for row in self.rows for title in row))
+            _write(self.folder / "rows.csv", compact_csv(titles, [list(map(row.get, titles)) for row in self.rows]))
         self.save()
 
     def save(self) -> None:

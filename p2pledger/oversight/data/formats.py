@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
@@ -13,6 +12,8 @@ from p2pledger.oversight.data.columns import Column, Kind, Row
 from p2pledger.oversight.data.packages import require_packages
 from p2pledger.oversight.data.source import pages
 from p2pledger.oversight.data.tables import DataTable
+from p2pledger.primitives.text import csv_writer
+from p2pledger.primitives.text.csv_writer import text_cell
 from p2pledger.primitives.text.dates import day_text, time_text
 from p2pledger.primitives.text.parsers import CsvRows, parse_json
 
@@ -21,10 +22,7 @@ __all__ = ["FORMATS", "as_read", "csv_lines", "json_lines", "read", "text_cell",
 FORMATS: Final = ("parquet", "csv", "jsonl")
 
 _TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024)(time_text), Kind.DAY: day_text}
-_NO_TEXT: Final = re.compile(
-    r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
-)
-"""Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
+_CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
 _MOST_LINE: Final = 64 * 2**20
 """Characters in a line that is read."""
 
@@ -67,21 +65,9 @@ def json_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iter
 
 
 def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
-    """RFC 4180, with the byte order mark by which spreadsheets know UTF-8."""
-    names = [column.name if column.name.isidentifier() else text_cell(column.name) for column in columns]
-    yield "\ufeff" + ",".join(names) + "\r\n"
+    """A header, and a line for each row. Amounts, times and days are texts already, and are written as they are."""
     cells = [_CELLS.get(column.kind, str) for column in columns]
-    for row in rows:
-        yield ",".join(["" if value is None else cell(value) for cell, value in zip(cells, row, strict=True)]) + "\r\n"
-
-
-def text_cell(value: Any) -> str:
-    """Quote every text: some spreadsheets also split at semicolons and tabs, and a formula could follow one."""
-    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
-
-
-_CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
+    return csv_writer.csv_lines([column.name for column in columns], rows, cells)
 
 
 def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
