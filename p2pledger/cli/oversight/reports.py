@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -206,7 +208,7 @@ def transactions(
     """
     from p2pledger.engine.storage.files import read_bounded
     from p2pledger.oversight.reports.names import party_text
-    from p2pledger.oversight.reports.trades import trades
+    from p2pledger.oversight.reports.trades import Trade, trades
     from p2pledger.oversight.reports.transaction_report import (
         FIELDS,
         ReportedTrade,
@@ -214,7 +216,12 @@ def transactions(
         transaction_report,
         without_financing,
     )
-    from p2pledger.oversight.reports.transaction_supplement import CompletedTrade, Supplement, completed_report
+    from p2pledger.oversight.reports.transaction_supplement import (
+        INDICATOR_COLUMNS,
+        CompletedTrade,
+        Supplement,
+        completed_report,
+    )
     from p2pledger.primitives.market.instruments import mic_is_valid
     from p2pledger.primitives.text.saved_text import text_of
     from p2pledger.services.iso20022.financing import financing_test
@@ -241,15 +248,25 @@ def transactions(
                 )
             mics[party_text(source.read.known, _party(source, venue))] = code
         firm, unknown = _party(source, party), tuple(field for field in FIELDS if field.known == "no")
-        settled = trades(source.past, source.read, source.after, asset=_assets(source, asset), party=firm)
+        assets = _assets(source, asset)
         about = {"after_height": source.after, **source.about, "unknown_fields": plain(unknown)}
-        settled = without_financing(source.past, source.read, settled, is_financing)
+
+        def settled() -> Iterator[Trade]:
+            found = trades(source.past, source.read, source.after, asset=assets, party=firm)
+            return without_financing(source.past, source.read, found, is_financing)
+
         if own is not None:
-            completed = completed_report(source.read, settled, own, party=firm, mics=mics)
-            print_lines(form, "report.transactions", about, CompletedTrade, completed)
-            if unused := [key for key in own.rows if key and key not in own.used]:
-                say(visible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {unused[0][:60]}"))
+            # The first pass only checks, so that a refused supplement leaves no part of a report.
+            deque(completed_report(source.read, settled(), own, party=firm, mics=mics), maxlen=0)
+            about |= {"unused_rows": own.unused, "not_debt": sorted(own.not_debt)}
+            completed = completed_report(source.read, settled(), own, party=firm, mics=mics)
+            print_lines(form, "report.transactions", about, CompletedTrade, completed, flags=INDICATOR_COLUMNS)
+            if unused := own.unused:
+                named = ", ".join(key[:60] for key in unused[:10])
+                say(visible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {named}"))
+            if own.not_debt:
+                say(f"field 35 is for debt only, and was left out for {counted(len(own.not_debt), 'trade')}")
             return
-        lines = transaction_report(source.read, settled, party=firm, mics=mics)
+        lines = transaction_report(source.read, settled(), party=firm, mics=mics)
         print_lines(form, "report.transactions", about, ReportedTrade, lines)
         say(f"the ledger cannot know fields {', '.join(str(field.number) for field in unknown)}; --fields says why")

@@ -121,9 +121,19 @@ def plain(value: Any, name: str = "") -> Any:
 
 
 def print_lines(
-    form: str, schema: str, about: Mapping[str, Any], kind: type[Any], lines: Iterable[Any], hidden: Sequence[str] = ()
+    form: str,
+    schema: str,
+    about: Mapping[str, Any],
+    kind: type[Any],
+    lines: Iterable[Any],
+    hidden: Sequence[str] = (),
+    *,
+    flags: Sequence[str] = (),
 ) -> None:
-    """Dataclasses of one kind as json, csv or table, as they come. ``hidden``: fields that a table leaves out."""
+    """Dataclasses of one kind as json, csv or table, as they come. ``hidden``: fields that a table leaves out.
+
+    ``flags``: fields whose texts true and false are truth values, which CSV does not mark as text.
+    """
     if form == "json":
         head = json.dumps({"schema": f"p2pledger.{schema}/1", **about, **stale_field()}, ensure_ascii=False)
         sys.stdout.write(f'{head[:-1]}, "lines": [')
@@ -135,7 +145,11 @@ def print_lines(
     titles = [name.removesuffix("_ms") for name in names]
     rows = ([_cell(getattr(line, name), name, is_short=form == "table") for name in names] for line in lines)
     if form == "csv":
-        print_csv(titles, rows)
+
+        def cell(name: str, value: str | Decimal) -> str | Decimal | bool:
+            return value == "true" if value and name in flags else value
+
+        print_csv(titles, (list(map(cell, names, row)) for row in rows) if flags else rows)
         return
     is_empty = True
     while page := list(islice(rows, _PAGE)):

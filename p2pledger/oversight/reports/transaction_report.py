@@ -20,6 +20,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.instructions import Instructions
 from p2pledger.oversight.reports.names import find_party, party_text
 from p2pledger.oversight.reports.trades import Trade
+from p2pledger.oversight.reports.transaction_formats import valid_number, valid_text
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -41,7 +42,8 @@ class ReportField:
 class ReportedTrade:
     """The fields that the ledger can fill, each named with its number, and the names of the parties.
 
-    ``missing`` lists the fields among them that this trade lacks, or has only in part.
+    ``missing`` lists the fields among them that this trade lacks, or has only in part. A value that does not have
+    its field's format is left out, except that field 28 has the trade date of an instruction.
     """
 
     f1_status: str
@@ -51,7 +53,7 @@ class ReportedTrade:
     f7_buyer: str
     f16_seller: str
     f28_trading_time: str
-    f30_quantity: Decimal
+    f30_quantity: Decimal | None
     f33_price: Decimal | None
     f34_price_currency: str
     f35_net_amount: Decimal | None
@@ -178,42 +180,48 @@ def transaction_report(
     """A line for each trade. ``party``: the executing entity. ``mics``: name of a venue -> its ISO 10383 code."""
     books = read.books
     asset_of, described = cache(partial(require_asset, books)), cache(partial(instrument_of, books))
+    valid = lru_cache(65_536)(valid_text)
 
     @lru_cache(65_536)
     def lei_of(name: str) -> str:
         row = party_named(books, find_party(books, name))
-        return "" if row is None else row.lei
+        return "" if row is None else valid_text(4, row.lei)
 
     entity = lei_of(party_text(read.known, party)) if party else ""
     for trade in settled:
-        buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), mics.get(trade.venue, "")
+        buyer, seller, mic = lei_of(trade.buyer), lei_of(trade.seller), valid(36, mics.get(trade.venue, ""))
         instrument, is_timed = described(trade.security), trade.way not in ("instruction", "transfer")
+        isin, name = valid(41, asset_text(trade.security).partition("@")[0]), valid(42, asset_of(trade.security).name)
+        cfi, notional_currency = (instrument.cfi, valid(44, instrument.currency)) if instrument else ("", "")
+        maturity = valid(54, day_text(instrument.maturity_day)) if instrument and instrument.maturity_day else ""
+        reference, debt = valid_text(3, trade.reference) if trade.venue else "", is_debt(trade, cfi)
+        quantity, price = valid_number(30, trade.quantity), valid_number(33, trade.price)
+        currency = valid(34, asset_text(trade.money).partition("@")[0])
+        net_amount = valid_number(35, trade.value) if debt else None
         there: dict[int, object] = {
-            3: trade.reference or not trade.venue, 4: entity, 7: buyer, 16: seller, 28: is_timed, 33: trade.money,
-            34: trade.money, 36: mic,
+            3: reference or not trade.venue, 4: entity, 7: buyer, 16: seller, 28: is_timed, 30: quantity,
+            33: price is not None, 34: currency, 35: debt is False or net_amount is not None, 36: mic, 41: isin,
         }  # fmt: skip
-        debt = is_debt(trade, instrument.cfi if instrument else "")
-        there[35] = debt is False or (debt and trade.money)
         if not (is_listed(mic) if mic else trade.venue) and not (instrument and instrument.mic):
-            there |= {43: instrument, 44: instrument, 54: debt is False or (instrument and instrument.maturity_day)}
+            there |= {42: name, 43: cfi, 44: notional_currency, 54: debt is False or maturity}
         yield ReportedTrade(
             "NEWT",
             f"T{trade.id[:20].hex().upper()}P{trade.part}",
-            trade.reference if trade.venue else "",
+            reference,
             entity,
             buyer,
             seller,
             time_text(trade.time_ms) if is_timed else day_text(trade.trade_day) if trade.trade_day else "",
-            trade.quantity,
-            trade.price,
-            asset_text(trade.money).partition("@")[0],
-            trade.value if debt else None,
+            quantity,
+            price,
+            currency,
+            net_amount,
             mic,
-            asset_text(trade.security).partition("@")[0],
-            asset_of(trade.security).name,
-            instrument.cfi if instrument else "",
-            instrument.currency if instrument else "",
-            day_text(instrument.maturity_day) if instrument and instrument.maturity_day else "",
+            isin,
+            name,
+            cfi,
+            notional_currency,
+            maturity,
             trade.buyer,
             trade.seller,
             trade.venue,

@@ -1,7 +1,7 @@
 """Completes a transaction report with the fields that only the firm knows, from a CSV file.
 
-The column ``trade`` says which trades a row is for: all (empty), those in an ISIN, those with a reference, or the one
-with this field 2. In that order, later rows override earlier ones and the ledger's values.
+The column ``trade`` says which trades a row is for: all (empty), those in an ISIN or an asset, those with a reference,
+or the one with this field 2. In that order, later rows override earlier ones and the ledger's values.
 """
 
 from __future__ import annotations
@@ -9,44 +9,38 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, make_dataclass, replace
-from datetime import date, datetime
+from datetime import date
 from decimal import Decimal
 from itertools import tee
 from typing import Any, Final
 
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.trades import Trade
+from p2pledger.oversight.reports.transaction_formats import (
+    DATES,
+    DECIMALS,
+    INDICATORS,
+    MONEY_DECIMALS,
+    NO_PRICE,
+    demand,
+    is_person,
+    rounded,
+    valid_number,
+)
 from p2pledger.oversight.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.names import asset_text, isin_is_valid
+from p2pledger.primitives.text.csv_writer import original_text
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.typed_times import read_time
 
-_LEI: Final = "[A-Z0-9]{18}[0-9]{2}"
-_DAY: Final = r"\d{4}-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])"
-_DATES: Final = (11, 15, 20, 24, 54, 55)
-_NUMBERS: Final = (30, 33, 35, 38, 46, 51)
-_FORMATS: Final = {
-    number: (re.compile(pattern, re.ASCII), words)
-    for numbers, pattern, words in (
-        (range(1, 66), ".{1,350}", "one line of at most 350 characters"),
-        ((1,), "NEWT|CANC", "NEWT or CANC"),
-        ((4, 6, 26, 27), _LEI, "an LEI"),
-        ((5, 25, 64, 65), "(?i:true|false)", "true or false"),
-        ((7, 12, 16, 21, 57, 59), "[A-Z0-9#]{1,50}", "a code in capitals and digits"),
-        ((8, 17, 37, 58, 60), "[A-Z]{2}", "a country code"),
-        (_DATES, _DAY, "a date such as 2026-03-02"),
-        ((28,), rf"{_DAY}T\d\d:\d\d:\d\d(\.\d{{1,6}})?Z", "a time in UTC such as 2026-03-02T10:00:00Z"),
-        ((29,), "DEAL|MTCH|AOTC", "DEAL, MTCH or AOTC"),
-        (_NUMBERS, r"-?\d{1,18}(\.\d{1,17})?", "a number such as 5012.50"),
-        ((31, 34, 39, 44, 45, 52), "[A-Z]{3}", "a currency code"),
-        ((36,), "[A-Z0-9]{4}", "a MIC, XOFF or XXXX"),
-        ((43,), "[A-Z]{6}", "a CFI code"),
-        ((62,), "SESH|SSEX|SELL|UNDI", "SESH, SSEX, SELL or UNDI"),
-    )
-    for number in numbers
-}
+_WRONG: Final = "this is no supplement to a transaction report"
+_NO_FIELDS: Final = ("", "trade", "comment", "comments", "note", "notes", "remark", "remarks")
 _ALWAYS_NEEDED: Final = frozenset({5, 6, 25, 29, 59, 65})
+_PERSONS: Final = (7, 12, 16, 21)
+"""A natural person in one of these needs names and a date of birth in the next fields."""
+_CURRENCY_OF: Final = {38: 39, 51: 52}
 _EXCLUDE: Final = 0
 """Stands for the column ``exclude`` among the numbers of fields."""
 _OF_LEDGER: Final = {
@@ -58,87 +52,164 @@ _COLUMNS: Final = [
 CompletedTrade: Final[Any] = make_dataclass(
     "CompletedTrade", [*_COLUMNS, "buyer", "seller", "venue", "missing"], frozen=True, slots=True
 )
-"""Like ``ReportedTrade``, with all 65 fields."""
+"""Like ``ReportedTrade``, with all 65 fields. Each has its format, or is empty."""
+INDICATOR_COLUMNS: Final = tuple(_COLUMNS[number - 1] for number in INDICATORS)
 
 
 @dataclass(frozen=True, slots=True)
 class Supplement:
-    """``rows``: the values by field number, under the key of their row. ``used``: the keys that have met a trade."""
+    """``rows``: the values by field number, under the key of their row. ``used``: the keys that have met a trade.
+
+    ``not_debt``: field 2 of the trades whose field 35 was given and left out. ``places``: each row's file and line.
+    """
 
     rows: Mapping[str, Mapping[int, str]]
     used: set[str] = field(default_factory=set)
+    not_debt: set[str] = field(default_factory=set)
+    places: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def read(cls, text: str, where: str) -> Supplement:
         """InvalidInput ``bad_table`` names the line and the column of a fault."""
-        table = Table(text, where, ("trade",), wrong="this is no supplement to a transaction report")
+        table = Table(text, where, ("trade",), wrong=_WRONG)
         numbers: dict[str, int] = {}
         for name in table.header():
             found = re.fullmatch(r"[fF]?([1-9][0-9]?)([_ ].*)?", name)
             number = int(found[1]) if found else _EXCLUDE if name.lower() == "exclude" else -1
-            if name.lower() in ("", "trade"):
+            if name.lower() in _NO_FIELDS:
                 continue
             if number in (-1, 2, 41, *numbers.values()) or number > len(FIELDS):
                 hint = "Name each field once, as f29 or 29. Fields 2 and 41 come from the ledger"
                 raise InvalidInput(
-                    table.wrong, where=where, why=f"it has a column {name[:60]!r}", hint=hint, code=table.code
+                    _WRONG, where=where, why=f"it has a column {name[:60]!r}", hint=hint, code=table.code
                 )
             numbers[name] = number
         rows: dict[str, dict[int, str]] = {}
-        decimals = [name for name, number in numbers.items() if number in _NUMBERS]
-        for line in replace(table, columns=("trade", *numbers), decimals=decimals, allows_empty=True):
-            key = line.cells["trade"]
+        places, decimals = {}, [name for name, number in numbers.items() if number in DECIMALS]
+        for line in replace(table, columns=("trade", *numbers), decimals=decimals, allows_empty=True, words=NO_PRICE):
+            key = original_text(line.cells["trade"])
             if key in rows:
                 raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} is there twice")
-            row = rows[key] = {}
+            if re.fullmatch(r"\d[.,]\d+E\+\d+", key):
+                raise table.fault(line.number, f"trade {key[:60]} was rounded by a spreadsheet", "Format it as text")
+            rows[key], places[key] = {}, f"{where}, line {line.number}"
             for name, number in numbers.items():
-                pattern, words = _FORMATS.get(number, _FORMATS[5])
-                if cell := line.cells[name]:
+                if cell := original_text(line.cells[name]):
                     try:
-                        cell = _standard(number, cell)
+                        rows[key][number] = _standard(number, cell)
                     except ValueError as error:
-                        raise table.fault(line.number, f"column {name} must be {words}: {str(error)[:200]}") from None
-                    if not pattern.fullmatch(cell):
-                        raise table.fault(line.number, f"column {name} is {cell[:60]!r}, and must be {words}")
-                    row[number] = cell.lower() if words == _FORMATS[5][1] else cell
-        return cls(rows)
+                        why = f"column {name} is {cell[:60]!r}, and must be {error}"
+                        raise table.fault(line.number, why) from None
+        return cls(rows, places=places)
+
+    @property
+    def unused(self) -> list[str]:
+        """The keys of the rows that have met no trade, such as one that has not settled in the period."""
+        return [key for key in self.rows if key and key not in self.used]
 
     def values_for(self, *keys: str) -> dict[int, str]:
         self.used.update(key for key in keys if key in self.rows)
         return {number: value for key in dict.fromkeys(keys) for number, value in self.rows.get(key, {}).items()}
 
+    def fault(self, key: str, why: str, hint: str) -> InvalidInput:
+        """Return the error about a row that does not fit the trades."""
+        what = "the supplement does not fit the trades"
+        return InvalidInput(what, where=self.places.get(key, ""), why=why, hint=hint, code="bad_table")
+
 
 def _standard(number: int, cell: str) -> str:
-    """Return a date or time as the report writes it. ValueError if it is ambiguous or does not exist."""
-    if number in _DATES and (found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", cell, re.ASCII)):
-        return date(*map(int, found.groups())).isoformat()  # Dates of birth may be before 1970.
-    if number == 28:
-        if not _FORMATS[28][0].fullmatch(cell):
-            return cell if cell.isdecimal() else time_text(read_time(cell))
-        datetime.fromisoformat(cell)
+    """Return a cell as the report writes it. ValueError says what it must be."""
+    if number in DECIMALS and cell not in NO_PRICE:
+        return f"{rounded(number, Decimal(cell)):f}"
+    if number == _EXCLUDE or number in INDICATORS:
+        number, cell = INDICATORS[0], cell.lower()
+    try:
+        if number in DATES and (found := re.fullmatch(r"(\d{4})[-/.](\d\d?)[-/.](\d\d?)", cell, re.ASCII)):
+            cell = date(*map(int, found.groups())).isoformat()  # Dates of birth may be before 1970.
+        elif number == 28 and not cell.isdecimal():
+            # The ledger's times end at milliseconds, and an offset from UTC leaves the fraction as it is.
+            parts = re.fullmatch(r"(.*:\d\d:\d\d)(\.\d{1,6})0*(\D.*)", cell, re.ASCII)
+            whole, fraction = (parts[1] + parts[3], parts[2]) if parts else (cell, "")
+            cell = time_text(read_time(whole)).replace("Z", f"{fraction}Z")
+    except ValueError as error:
+        raise ValueError(f"{demand(number, '')}: {str(error)[:200]}") from None
+    if words := demand(number, cell):
+        raise ValueError(words)
     return cell
+
+
+def _resaved(key: str) -> str:
+    """Return a key without what spreadsheets and people change: letter case, spaces and leading zeros."""
+    return "".join(key.split()).casefold().lstrip("0")
 
 
 def completed_report(
     read: Reading, settled: Iterable[Trade], supplement: Supplement, *, party: bytes, mics: Mapping[str, str]
 ) -> Iterator[Any]:
-    """Yield a ``CompletedTrade`` for each trade that the supplement does not exclude."""
+    """Yield a ``CompletedTrade`` for each trade that the supplement does not exclude.
+
+    InvalidInput ``bad_table`` for a row that does not fit the trades. That may come after the last trade.
+    """
     trades, reported = tee(settled)
+    spellings, misspelt = set(map(_resaved, supplement.rows)), dict[str, str]()
+    first_met: dict[str, object] = {}
     for trade, line in zip(trades, transaction_report(read, reported, party=party, mics=mics), strict=True):
-        given = supplement.values_for("", line.f41_instrument, trade.reference, line.f2_reference)
+        # A party chooses the reference, and must not claim the row of a security by it.
+        own = [key for key in (trade.reference, line.f2_reference) if key and not isin_is_valid(key.partition("@")[0])]
+        keys = "", line.f41_instrument, asset_text(trade.security), *own
+        for key in keys:
+            if key and key not in supplement.rows and _resaved(key) in spellings:
+                misspelt[_resaved(key)] = key
+        given = supplement.values_for(*keys)
         if given.get(_EXCLUDE) == "true":
             continue
-        if line.f36_venue and 36 not in supplement.values_for(*filter(None, (trade.reference, line.f2_reference))):
+        if trade.reference in own and (row := supplement.rows.get(trade.reference, {}).keys() & {28, 30, 33, 35}):
+            # The deliveries of a basket share their time, but no amount.
+            identity = line.f2_reference if row != {28} else trade.id
+            if first_met.setdefault(trade.reference, identity) != identity:
+                why = f"several trades have the reference {trade.reference}, and the row gives field {max(row)} of one"
+                raise supplement.fault(trade.reference, why, "Name each trade by its field 2")
+        if line.f36_venue and 36 not in supplement.values_for(*own):
             given.pop(36, None)  # A default such as XOFF is not for trades of a venue whose MIC is known.
-        values = {number: getattr(line, name) for number, name in _OF_LEDGER.items()}
-        values |= {number: Decimal(value) if number in _NUMBERS else value for number, value in given.items()}
-        missing = {*line.missing, *_ALWAYS_NEEDED} - given.keys()
-        if (debt := is_debt(trade, values[43])) is False:
-            values[35], missing = None, missing - {35, 54}
-        elif debt:
-            values[35] = values[35] if 35 in given else trade.value
-            missing = missing | {35} if values[35] is None else missing - {35}
-        if is_listed(values[36]):
-            missing -= set(range(42, 57))
-        columns = (values.get(each.number, "") for each in FIELDS)
-        yield CompletedTrade(*columns, line.buyer, line.seller, line.venue, tuple(sorted(missing)))
+        if _changes_currency(line, given) and 33 not in given:
+            key = [key for key in keys if 34 in supplement.rows.get(key, {})][-1]
+            why = f"field 34 is {given[34]}, but {line.f2_reference} was paid in {line.f34_price_currency}"
+            raise supplement.fault(key, why, "Give the price in that currency as field 33")
+        yield _completed(trade, line, given, supplement)
+    for key in supplement.unused:
+        if meant := misspelt.get(_resaved(key)):
+            raise supplement.fault(key, f"no trade has {key[:60]!r}, but one has {meant!r}", "Write it exactly")
+
+
+def _changes_currency(line: ReportedTrade, given: Mapping[int, str]) -> bool:
+    return 34 in given and line.f34_price_currency not in ("", given[34])
+
+
+def _completed(trade: Trade, line: ReportedTrade, given: Mapping[int, str], supplement: Supplement) -> Any:
+    values = {number: getattr(line, name) for number, name in _OF_LEDGER.items()}
+    if 28 in line.missing:
+        values[28] = ""  # A trade date is no time.
+    values |= {n: Decimal(text) if n in DECIMALS and text not in NO_PRICE else text for n, text in given.items()}
+    needed = {*line.missing, *_ALWAYS_NEEDED, 30}
+    if 31 in given:
+        values[30] = valid_number(30, values[30], MONEY_DECIMALS)
+    if values[33] in NO_PRICE:
+        needed.discard(34)
+        values[34] = values[34] if values[33] == "PNDG" else ""
+    if (debt := is_debt(trade, values[43])) is False:
+        values[35], needed = None, needed - {35, 54}
+        if 35 in given:
+            supplement.not_debt.add(line.f2_reference)
+    elif debt:
+        needed.add(35)
+        if 35 not in given:
+            values[35] = None if _changes_currency(line, given) else valid_number(35, trade.value)
+    if is_listed(values[36]):
+        needed -= set(range(42, 57))
+    for number in (each for each in _PERSONS if is_person(given.get(each, ""))):
+        first = number + 2 if number in (7, 16) else number + 1  # These two have their branch's country in between.
+        needed.update(range(first, first + 3))
+    needed.update(currency for amount, currency in _CURRENCY_OF.items() if isinstance(values.get(amount), Decimal))
+    missing = tuple(sorted(number for number in needed if values.get(number) in (None, "")))
+    columns = (values.get(each.number, "") for each in FIELDS)
+    return CompletedTrade(*columns, line.buyer, line.seller, line.venue, missing)

@@ -56,7 +56,7 @@ class Table:
     """A table in ``text``, of the file ``where``. Errors are an InvalidInput that says ``wrong`` and names the line.
 
     ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers, whose
-    cells may be empty with ``allows_empty``.
+    cells may be empty with ``allows_empty``, or one of ``words``.
     """
 
     text: str
@@ -67,6 +67,7 @@ class Table:
     wrong: str = "this is not a row of the table"
     code: str = "bad_table"
     allows_empty: bool = False
+    words: Sequence[str] = ()
 
     def __iter__(self) -> Iterator[Line]:
         """The rows, one at a time. InvalidInput for the first that is none."""
@@ -79,7 +80,7 @@ class Table:
                 raise self.fault(number, "it has more cells than the header has names", _POINT_OR_COMMA)
             cells = {name: row[place].strip() for name, place in places.items()}
             for name in (*self.decimals, *self.wholes):
-                if cells[name] or not self.allows_empty:
+                if (cells[name] or not self.allows_empty) and cells[name] not in self.words:
                     cells[name] = self._number(number, name, cells[name], point)
             yield Line(number, cells)
 

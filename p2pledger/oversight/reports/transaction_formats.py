@@ -1,0 +1,151 @@
+"""The formats of a transaction report's fields (RTS 22, Annex I, Tables 1 and 2).
+
+Formats are checked, and registers are not: an LEI, a MIC or a national identifier may be well-formed and unassigned.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import ROUND_HALF_UP, Context, Decimal
+from typing import Final
+
+from p2pledger.primitives.market.instruments import cfi_is_valid, mic_is_valid
+from p2pledger.primitives.market.parties import lei_is_valid
+from p2pledger.primitives.names import isin_is_valid
+
+DATES: Final = (11, 15, 20, 24, 54, 55)
+INDICATORS: Final = (5, 25, 64, 65)
+DECIMALS: Final = {30: 17, 33: 13, 35: 5, 38: 5, 46: 17, 51: 13}
+"""The decimals of each number. A price is a monetary value, and a quantity counts units."""
+MONEY_DECIMALS: Final = 5
+"""Of a quantity that is a nominal or monetary value."""
+NO_PRICE: Final = ("PNDG", "NOAP")
+"""The price is pending, or not applicable."""
+_DIGITS: Final = 18
+_ROUNDING: Final = Context(prec=2 * _DIGITS, rounding=ROUND_HALF_UP)
+_LEI_SHAPE: Final = re.compile("[A-Z0-9]{18}[0-9]{2}")
+_COUNTRIES: Final = """
+    AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BV BW BY BZ
+    CA CC CD CF CG CH CI CK CL CM CN CO CR CU CV CW CX CY CZ DE DJ DK DM DO DZ EC EE EG EH ER ES ET FI FJ FK FM FO
+    FR GA GB GD GE GF GG GH GI GL GM GN GP GQ GR GS GT GU GW GY HK HM HN HR HT HU ID IE IL IM IN IO IQ IR IS IT JE
+    JM JO JP KE KG KH KI KM KN KP KR KW KY KZ LA LB LC LI LK LR LS LT LU LV LY MA MC MD ME MF MG MH MK ML MM MN MO
+    MP MQ MR MS MT MU MV MW MX MY MZ NA NC NE NF NG NI NL NO NP NR NU NZ OM PA PE PF PG PH PK PL PM PN PR PS PT PW
+    PY QA RE RO RS RU RW SA SB SC SD SE SG SH SI SJ SK SL SM SN SO SR SS ST SV SX SY SZ TC TD TF TG TH TJ TK TL TM
+    TN TO TR TT TV TW TZ UA UG UM US UY UZ VA VC VE VG VI VN VU WF WS YE YT ZA ZM ZW
+"""
+"""ISO 3166-1 alpha-2."""
+_CURRENCIES: Final = """
+    AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BOV BRL BSD BTN BWP BYN BZD CAD CDF
+    CHE CHF CHW CLF CLP CNY COP COU CRC CUC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD
+    GNF GTQ GYD HKD HNL HRK HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF KPW KRW KWD KYD KZT LAK LBP
+    LKR LRD LSL LYD MAD MDL MGA MKD MMK MNT MOP MRO MRU MUR MVR MWK MXN MXV MYR MZN NAD NGN NIO NOK NPR NZD OMR PAB
+    PEN PGK PHP PKR PLN PYG QAR RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP SLE SLL SOS SRD SSP STD STN SVC SYP SZL
+    THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD USN UYI UYU UYW UZS VED VEF VES VND VUV WST XAD XAF XAG XAU XBA
+    XBB XBC XBD XCD XCG XDR XOF XPD XPF XPT XSU XTS XUA XXX YER ZAR ZMW ZWG ZWL
+"""
+"""ISO 4217, with the codes that were withdrawn since MiFIR applies. It has no minor units, such as GBX."""
+
+_Format = tuple[Callable[[str], object], str]
+"""The test of a text, and the words for what it must be."""
+
+
+def is_person(code: str) -> bool:
+    """Whether a code is a natural person's: a country, then a national identifier or CONCAT (RTS 22, Article 6)."""
+    is_national = re.fullmatch("[A-Z]{2}[A-Z0-9#+-]{3,33}", code) and code[:2] in _COUNTRIES.split()
+    return bool(is_national) and not _LEI_SHAPE.fullmatch(code)
+
+
+def _text(length: int) -> _Format:
+    pattern = re.compile(rf"[^\x00-\x1f\x7f]{{1,{length}}}")
+    return pattern.fullmatch, f"one line of at most {length} characters"
+
+
+def _one_of(codes: str, words: str = "") -> _Format:
+    return frozenset(codes.split()).__contains__, words or " or ".join(codes.split())
+
+
+def _several(single: _Format) -> _Format:
+    return lambda text: all(map(single[0], re.split("[,; ]+", text))), f"{single[1]}, or several with spaces between"
+
+
+def _moment(pattern: str, parse: Callable[[str], object], words: str) -> _Format:
+    def exists(text: str) -> object:
+        with suppress(ValueError):
+            return re.fullmatch(pattern, text, re.ASCII) and parse(text)
+        return False
+
+    return exists, words
+
+
+_LEI: Final = "an LEI with correct check digits"
+_DAY: Final = r"\d{4}-\d\d-\d\d"
+_TABLE: Final[dict[tuple[int, ...], _Format]] = {
+    (1,): _one_of("NEWT CANC"),
+    (2, 3): _text(52),
+    (4, 6, 26, 27): (lei_is_valid, _LEI),
+    INDICATORS: _one_of("true false"),
+    (7, 16): (lambda x: lei_is_valid(x) or mic_is_valid(x) or is_person(x), f"{_LEI}, a MIC, a national ID or INTC"),
+    (8, 17, 37, 58, 60): _one_of(_COUNTRIES, "a country code of ISO 3166-1, such as GB"),
+    (9, 10, 13, 14, 18, 19, 22, 23): _text(140),
+    DATES: _moment(_DAY, date.fromisoformat, "a date such as 2026-03-02"),
+    (12, 21): (lambda x: lei_is_valid(x) or is_person(x), f"{_LEI}, or a national ID"),
+    (28,): _moment(
+        rf"{_DAY}T([01]\d|2[0-3]):\d\d:\d\d(\.\d{{1,6}})?Z",
+        datetime.fromisoformat,
+        "a time to the microsecond at most, such as 2026-03-02T10:00:00Z",
+    ),
+    (29,): _one_of("DEAL MTCH AOTC"),
+    (31, 34, 39, 44, 45, 52): _one_of(_CURRENCIES, "a currency code of ISO 4217, such as GBP"),
+    (32,): _one_of("INCR DECR"),
+    (33,): _one_of(" ".join(NO_PRICE), "a number, PNDG or NOAP"),
+    (30, 35, 38, 46): _one_of("", "a number"),
+    (36,): (mic_is_valid, "a MIC, XOFF or XXXX"),
+    (40,): _text(35),
+    (41,): (isin_is_valid, "an ISIN"),
+    (42,): _text(350),
+    (43,): (cfi_is_valid, "a CFI code"),
+    (47,): _several((isin_is_valid, "an ISIN")),
+    (48,): _text(25),
+    (49,): (re.compile("[0-9]{1,3}(DAYS|WEEK|MNTH|YEAR)").fullmatch, "a number with DAYS, WEEK, MNTH or YEAR: 3MNTH"),
+    (50,): _one_of("PUTO CALL OTHR"),
+    (51,): _one_of("PNDG", "a number or PNDG"),
+    (53,): _one_of("EURO AMER ASIA BERM OTHR"),
+    (56,): _one_of("PHYS CASH OPTL"),
+    (57, 59): _text(50),
+    (61,): _several(_one_of("RFPT NLIQ OILQ PRIC SIZE ILQD")),
+    (62,): _one_of("SESH SSEX SELL UNDI"),
+    (63,): _several(_one_of("BENC ACTX LRGS ILQD SIZE CANC AMND SDIV RPRI DUPL TNCP TPAC XFPH")),
+}
+_FORMATS: Final = {number: form for numbers, form in _TABLE.items() for number in numbers}
+
+
+def demand(number: int, text: str) -> str:
+    """Return what the text of a field must be; empty if it is valid. Numbers go through ``rounded``."""
+    is_valid, words = _FORMATS[number]
+    return "" if is_valid(text) else words
+
+
+def rounded(number: int, value: Decimal, decimals: int = _DIGITS) -> Decimal:
+    """Round a number to its field's format, as the regulation prescribes. ValueError says what it must be."""
+    if (room := _DIGITS - max(value.adjusted() + 1, 0)) < 0:
+        raise ValueError(f"a number with at most {_DIGITS} digits")
+    if -int(value.as_tuple().exponent) > (decimals := min(decimals, room, DECIMALS[number])):
+        return rounded(number, _ROUNDING.quantize(value, Decimal(1).scaleb(-decimals)))  # It may have gained a digit.
+    if (number in (30, 46) and value <= 0) or (number == 35 and value < 0):
+        raise ValueError("at least 0" if number == 35 else "above 0")
+    return value
+
+
+def valid_text(number: int, text: str) -> str:
+    """Return a text of the ledger if it has the field's format, and else an empty one."""
+    return "" if demand(number, text) else text
+
+
+def valid_number(number: int, value: Decimal | None, decimals: int = _DIGITS) -> Decimal | None:
+    """Return a number of the ledger as ``rounded`` does; None if the field cannot hold it."""
+    with suppress(ValueError):
+        return None if value is None else rounded(number, value, decimals)
+    return None
