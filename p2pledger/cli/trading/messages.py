@@ -147,7 +147,10 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         if left := len(numbers) - len(done):
             say(f"{counted(left, 'message')} kept but not processed; continue with: p2pledger message retry --all")
     if as_json:
-        emit("p2pledger.message.in/1", {"lines": [{"outcome": each.outcome, **plain(each.message)} for each in done]})
+        lines = [{"outcome": x.outcome, **plain(x.message), "without_effect": list(x.without_effect)} for x in done]
+        emit("p2pledger.message.in/1", {"lines": lines})
+    elif stored := sorted({path for each in done for path in each.without_effect}):
+        say(f"stored without effect: {', '.join(stored)}")
     if not numbers:
         say("there is no message to process")
     if queued := len({each.message.number for each in done if each.outcome == "queued"}):

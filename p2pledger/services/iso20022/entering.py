@@ -26,7 +26,9 @@ from p2pledger.client.api.queries import Questions
 from p2pledger.client.api.references import instruction_named
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.rules import read_standing
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.conditions.calendars import CalendarRow, calendar_key
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.chain.transactions import Operation
@@ -38,6 +40,7 @@ from p2pledger.primitives.names import asset_text, isin_is_valid, object_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason, sentence_of
 from p2pledger.primitives.responses.views import InstructionStatement
+from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.iso20022.identifiers import Identifiers, parties_by_lei
 from p2pledger.services.iso20022.inbox import Inbox, Message
 from p2pledger.services.iso20022.incoming import (
@@ -49,6 +52,7 @@ from p2pledger.services.iso20022.incoming import (
     identity_of,
     read_cancellation,
     read_request,
+    without_effect,
 )
 from p2pledger.services.iso20022.settings import Settings
 
@@ -95,10 +99,11 @@ async def parts_of(client: Questions, whole: InstructionStatement) -> list[Instr
 
 @dataclass(frozen=True, slots=True)
 class Processed:
-    """``outcome`` is entered, duplicate or queued."""
+    """``outcome`` is entered, duplicate or queued. ``without_effect``: the elements that an entered one only stores."""
 
     outcome: str
     message: Message
+    without_effect: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +151,11 @@ class Gateway:
         message = self.inbox.mark_entered(number, tx_id, account, identifier)
         if is_new and tx_id:
             self.inbox.mark_replaced(message)
-        return Processed("entered" if is_new else "duplicate", message)
+        return (
+            Processed("entered", message, without_effect(envelope.document))
+            if is_new
+            else Processed("duplicate", message)
+        )
 
     @property
     def _identifiers(self) -> Identifiers:
@@ -249,6 +258,8 @@ class Gateway:
         calendar = self.settings.calendar
         if calendar is None:
             calendar = calendar_of(self.calendars, legs[0].asset[12:]).name
+        if request.times and (row := Books(self.calendars).row(CalendarRow, calendar_key(calendar))):
+            _require_local_dates(request, row)
         if request.gross_only and await self._is_netted(calendar):
             what = f"the ledger cannot follow SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
@@ -305,7 +316,7 @@ class Gateway:
             "MktInfrstrctrTxId": ledger_id in ("", found.line.id[:16].hex()),
             "SctiesMvmntTp": any(account == (leg.giver if request.delivers else leg.taker) for leg in deliveries),
             "Pmt": not request.is_free or len(deliveries) == len(found.legs),
-            "TxDtls/FinInstrmId": any(leg.asset.startswith(request.isin.encode()) for leg in deliveries),
+            "TxDtls/FinInstrmId": self._identifiers.isins(request) <= {leg.asset[:12].decode() for leg in deliveries},
             "TxDtls/SttlmQty": await self._has_quantity(found, request),
         }.items():
             if not agrees:
@@ -323,6 +334,18 @@ class Gateway:
             if request.quantity.scaleb(leg.decimals) in (leg.amount * face, (leg.amount + settled) * face):
                 return True
         return False
+
+
+def _require_local_dates(request: Request, calendar: CalendarRow) -> None:
+    """A time in UTC hides its local date: midnight in Shanghai is 16:00 UTC on the day before.
+
+    Midnight in UTC is a common way to write a date alone, and any other offset gives the sender's own date.
+    """
+    for path, text, code in request.times:
+        if re.search(r"(Z|[+-]00:00)$", text) and not re.match(r"T00:00:00(\.0+)?[Z+-]", text[10:]):
+            if (local := calendar.day_of(time_of_text(f"{text[:19]}Z"))) != day_of_text(text[:10]):
+                what = f"{path} is {text}, which is {day_text(local)} in market {calendar.name}"
+                raise Rejected(what, hint="Give Dt, or the local time with its offset", code=code)
 
 
 def _used(request: Request, instruct: Instruct, state: str) -> Rejected:

@@ -177,6 +177,17 @@ def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal
             yield Refusal(f"{path}{part.name}{f' {value}' if part.accepted else ''}", part.why, part.code)
 
 
+def descriptions(element: Element, group: Group, path: str = "") -> Iterator[str]:
+    """Yield the paths of the descriptive elements below one that has no faults."""
+    parts = {part.name: part for part in group.parts}
+    for child in element:
+        part = parts[child.tag.rpartition("}")[2]]
+        if isinstance(part.content, Group):
+            yield from descriptions(child, part.content, f"{path}{part.name}/")
+        elif part.use == "descriptive":
+            yield f"{path}{part.name}"
+
+
 def _value_faults(path: str, given: str, value: Value) -> Iterator[str]:
     if demand := _demand(given, value):
         yield f"{path} is {given[:60]!r}, and must {demand}"

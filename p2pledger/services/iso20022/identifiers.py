@@ -14,7 +14,7 @@ from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import as_known, asset_text
 from p2pledger.primitives.notation.descriptions import meant
 from p2pledger.primitives.notation.values import Names
-from p2pledger.services.iso20022.incoming import Rejected, Request
+from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
 from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, translated
 
 
@@ -42,6 +42,8 @@ class Identifiers:
         if name not in known and name == text:
             name = as_known(translated(table, text) or translated({each: each for each in known}, text) or text, known)
         if account := self.names.find_account(name):
+            if account not in self.leis.get(lei, (account,)) and any(account in each for each in self.leis.values()):
+                raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
             return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
             return parties[0]
@@ -50,7 +52,7 @@ class Identifiers:
 
     def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:
         """Return the delivery, and the payment if there is one."""
-        isin = request.isin or self._isin(request.other_security_ids)
+        isin = self._isin(request)
         places = [each for each in (request.depository, *request.other_depositories) if each]
         registers = {translated(self.settings.registers, each) or each for each in places}
         if len(registers) > 1:
@@ -74,11 +76,16 @@ class Identifiers:
         payer, payee = (ours, theirs) if request.pays else (theirs, ours)
         return delivery, Leg(payer, payee, money, self._units(request.amount, Decimal(1), money, "DMON"))
 
-    def _isin(self, identifiers: Sequence[str]) -> str:
-        found = {isin for each in identifiers if (isin := translated(self.settings.securities, each))}
-        if len(found) != 1:
-            what = f"OthrId {', '.join(identifiers[:5])} means {len(found)} securities"
-            raise Rejected(what, hint=f"Give the ISIN, or add it to [securities] in {SETTINGS_FILE}", code="DSEC")
+    def isins(self, request: Request | Cancellation) -> set[str]:
+        """Return the securities that a message names, by ISIN or by another identifier that the settings know."""
+        others = (translated(self.settings.securities, each) for each in request.other_security_ids)
+        return {isin for isin in (request.isin, *others) if isin}
+
+    def _isin(self, request: Request) -> str:
+        if len(found := self.isins(request)) != 1:
+            others = f"OthrId {', '.join(request.other_security_ids[:5])}"
+            what = f"{f'ISIN {request.isin} with ' if request.isin else ''}{others} means {len(found)} securities"
+            raise Rejected(what, hint=f"Give the ISIN alone, or see [securities] in {SETTINGS_FILE}", code="DSEC")
         return found.pop()
 
     def _asset(self, instrument: str, depository: str, unknown: str, misplaced: str) -> bytes:

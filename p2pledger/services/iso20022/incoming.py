@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
 from itertools import islice
 from pathlib import Path
@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.iso20022.bulk import MAX_FILE_BYTES, MAX_MESSAGES
 from p2pledger.services.iso20022.elements import INCOMING
-from p2pledger.services.iso20022.grammar import Group, refusals
+from p2pledger.services.iso20022.grammar import Group, descriptions, refusals
 from p2pledger.services.iso20022.inbox import MOST_BYTES
 from p2pledger.services.iso20022.schemas import (
     document_in,
@@ -40,6 +40,8 @@ _PARTY: Final = ("Id/PrtryId/Id", "Id/AnyBIC", "Id/NmAndAdr/Nm", "Id/Ctry", "Id/
 _QUANTITY: Final = ("Unit", "FaceAmt", "DgtlTknUnit")
 _CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN", "CshAcct/BlckChainCshWllt/Id")
 _PLACE: Final = ("TpAndId/Id", "Prtry/Id", "DgtlLdgrId")
+_TIMES: Final = {"TradDtls/TradDt/Dt/DtTm": "DTRD", "TradDtls/SttlmDt/Dt/DtTm": "DDAT", "SttlmAmt/ValDt/DtTm": "DDAT"}
+"""The dates that may have a time, with their rejection reasons."""
 _GROSS: Final = {
     "CCPElgblty/Ind": _FALSE,
     "CshClrSys/Cd": ("GROS",),
@@ -86,6 +88,8 @@ class Request:
     """For a party that is named without an account: its identifier, the issuer of that, and its LEI."""
     proprietary_type: tuple[tuple[str, str], ...] = ()
     """The elements of a proprietary transaction type, which takes the place of ``transaction_type``."""
+    times: tuple[tuple[str, str, str], ...] = field(default=(), compare=False)
+    """For a date that is given with a time: its element, its text and its rejection reason."""
 
     @property
     def type_element(self) -> dict[str, str | dict[str, str]]:
@@ -99,7 +103,7 @@ class Request:
 class Cancellation:
     """A request to cancel the instruction ``tx_id`` of ``account``. ``ledger_id`` is its ``MktInfrstrctrTxId``.
 
-    ``isin`` and ``quantity`` are those of the optional ``TxDtls``.
+    ``isin``, ``other_security_ids`` and ``quantity`` are those of the optional ``TxDtls``.
     """
 
     tx_id: str
@@ -110,6 +114,7 @@ class Cancellation:
     isin: str
     quantity: Decimal | None
     is_face_amount: bool
+    other_security_ids: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,6 +209,7 @@ def read_cancellation(document: Element) -> Cancellation:
         isin=_text(root, "TxDtls/FinInstrmId/ISIN"),
         quantity=Decimal(quantity) if quantity else None,
         is_face_amount=bool(_all(root, "TxDtls/SttlmQty/Qty/FaceAmt")),
+        other_security_ids=_other_ids(root, "TxDtls/"),
     )
 
 
@@ -216,7 +222,25 @@ def read_request(document: Element) -> Request:
     debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
     if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
         raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
+    for path, text, code in request.times:
+        if "T24" in text:
+            raise Rejected(f"{path} is {text}, which may mean that day or the next", hint="Give Dt", code=code)
     return request
+
+
+def without_effect(document: Element) -> tuple[str, ...]:
+    """Return the paths of the elements of an accepted message that are stored and not acted on."""
+    root, [part] = document[0], INCOMING[family(message_of(document))].parts
+    assert isinstance(part.content, Group)
+    own = "Dlvrg" if _text(root, "SttlmTpAndAddtlParams/SctiesMvmntTp") == "DELI" else "Rcvg"
+    present = [f"{path} (the time)" for path in _TIMES if _all(root, path)]
+    present += [path for path in (f"{own}SttlmPties/Pty1",) if _all(root, path)]
+    return tuple(dict.fromkeys((*descriptions(root, part.content), *present)))
+
+
+def _other_ids(root: Element, under: str = "") -> tuple[str, ...]:
+    found = _all(root, f"{under}FinInstrmId/OthrId")
+    return tuple(" ".join(filter(None, (_text(each, "Id"), _text(each, "Sfx")))) for each in found)
 
 
 def _require_one_account(root: Element, under: str, code: str) -> None:
@@ -264,9 +288,7 @@ def _request(root: Element) -> Request:
     if _all(root, "SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:
         raise Rejected("SttlmAmt/ValDt is not the settlement date", why="both legs settle together", code="DDAT")
     own_cash, other_cash = ("CshPties/Dbtr/", "CshPties/Cdtr/") if pays else ("CshPties/Cdtr/", "CshPties/Dbtr/")
-    other_ids = [
-        " ".join(filter(None, (_text(each, "Id"), _text(each, "Sfx")))) for each in _all(root, "FinInstrmId/OthrId")
-    ]
+    other_ids = _other_ids(root)
     places = (
         _text(root, *_PARTY, under=f"{own}Dpstry/"),
         _text(root, *_PLACE, under="QtyAndAcctDtls/SfkpgPlc/SfkpgPlcFrmt/"),
@@ -293,7 +315,7 @@ def _request(root: Element) -> Request:
         allows_parts={"PART": True, "NPAR": False}.get(_text(root, "SttlmParams/PrtlSttlmInd")),
         transaction_type="BYIY" if transaction_type == "BIYI" else transaction_type,  # Renamed in version 9.
         other_depositories=tuple(filter(None, places)),
-        other_security_ids=tuple(other_ids),
+        other_security_ids=other_ids,
         gross_only=next((path for path, values in _GROSS.items() if _text(root, f"SttlmParams/{path}") in values), ""),
         aliases=tuple(
             (_text(party, *_PARTY), _text(party, "Id/PrtryId/Issr"), _text(party, "LEI"))
@@ -306,6 +328,7 @@ def _request(root: Element) -> Request:
             for path in ("Id", "Issr", "SchmeNm")
             if (text := _text(root, f"SttlmParams/SctiesTxTp/Prtry/{path}"))
         ),
+        times=tuple((path, text, code) for path, code in _TIMES.items() if (text := _text(root, path))),
     )
 
 
