@@ -316,8 +316,13 @@ class LedgerBase:
         if name == "transfer" and (transfer := _plain_transfer(plain, names)):
             return transfer
         plain, names = await completed(self.client, names, name, plain)
-        operation = operation_of(name, plain, replace(names, say=_warn_of_amounts), os.urandom(16))
+        operation = operation_of(name, plain, replace(names, say=self._note), os.urandom(16))
         return await with_present_terms(self.client, operation, plain)
+
+    def _note(self, note: str) -> None:
+        """Log that a plain integer counted smallest units. Unlike ``warnings``, a log stops no released program."""
+        if IN_SMALLEST_UNITS in note:
+            logging.getLogger("p2pledger").warning("%s", note)
 
     @checked
     async def holdings(self, who: str, *, at: str | int = "", confidential: bool = False) -> Holdings:
@@ -449,12 +454,6 @@ async def drafted(
     transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
     return Draft(transaction, asked, names=await with_terms(client, names, operations))
-
-
-def _warn_of_amounts(note: str) -> None:
-    """Log that a plain integer counted smallest units. Unlike ``warnings``, a log cannot stop a released program."""
-    if IN_SMALLEST_UNITS in note:
-        logging.getLogger("p2pledger").warning("%s", note)
 
 
 def plain_value(name: str, value: Any) -> Any:

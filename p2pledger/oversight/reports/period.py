@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 
 from p2pledger.market.index.past import Past
@@ -50,6 +51,13 @@ def height_of(past: Past, text: str, ahead_ms: int = 0) -> int:
     return period_of(past, last=text)[1]
 
 
+def read_height(digits: str, newest: int) -> int:
+    """Return a height. ValueError for one that the chain has not reached and that reads as a date, such as 20260302."""
+    if int(digits) > newest and (day := re.fullmatch(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])", digits)):
+        raise ValueError(f"there is no such height yet; write a date as {'-'.join(day.groups())}")
+    return int(digits)
+
+
 def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
     """(whether it is a time, the last height or millisecond of the period or before it)."""
     text, before = text.strip(), 0 if is_end else 1
@@ -57,7 +65,7 @@ def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
         return False, past.index.height if is_end else 0
     try:
         if text.isdecimal():
-            return False, int(text) - before
+            return False, read_height(text, past.index.height) - before
         if ":" in text:
             return True, read_time(text) - before
         return True, close_of(calendar_of(past.index.at(past.index.height)), read_day(text) - before)

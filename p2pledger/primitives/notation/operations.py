@@ -54,7 +54,7 @@ from p2pledger.primitives.schema.forms import (
     Text,
     operation_name,
 )
-from p2pledger.primitives.text.parsers import parse_json
+from p2pledger.primitives.text.parsers import parse_json, unique_names
 
 __all__ = [
     "NAMES",
@@ -235,7 +235,7 @@ def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) 
 
 def _json(name: str, text: str) -> Plain:
     try:
-        return parse_json(text)
+        return parse_json(text, make_object=unique_names)
     except ValueError as error:
         raise InvalidInput(f"field {name} is not JSON", why=str(error), code="bad_field") from None
 
@@ -279,7 +279,10 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
         else:
             plain = split(plain, ",")
             if all("=" in part.partition('"')[0] for part in plain):
-                plain = dict(part.split("=", 1) for part in plain)
+                try:
+                    plain = unique_names([(key, text) for key, _, text in (part.partition("=") for part in plain)])
+                except ValueError as error:
+                    raise InvalidInput(f"field {name} is not valid", why=str(error), code="bad_field") from None
     if isinstance(plain, Mapping):
         return plain
     if not isinstance(plain, Sequence) or isinstance(plain, bytes) or not least <= len(plain) <= len(form):

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict
 from hashlib import sha256
 from typing import Any, Final
-from urllib.parse import quote, unquote, urlencode
+from urllib.parse import quote, urlencode
 
 import trio
 from starlette.requests import Request
@@ -30,7 +30,7 @@ from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.problems import Problematic
 from p2pledger.services.web.read_context import ANSWER_S, Look, TooLong, refusals
 from p2pledger.services.web.records import NO_NAMES, json_of, moment
-from p2pledger.services.web.resources import Resource
+from p2pledger.services.web.resources import Resource, parameters_of
 from p2pledger.services.web.services import Errand, File
 from p2pledger.services.web.tokens import Token
 
@@ -57,7 +57,7 @@ class Answers:
 
     async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Return a resource at the requested height."""
-        given = _given(request)
+        given = parameters_of(request)
         at = given.pop("at", "")
 
         def answer(look: Look) -> bytes:
@@ -72,13 +72,18 @@ class Answers:
         tag = f'"{sha256(body).hexdigest()[:32]}"'
         # Browsers ask each time: the past does not change, but the right to read it may.
         headers = {"ETag": tag, "Cache-Control": "private, no-cache", "Vary": "Authorization"}
-        if tag in request.headers.get("if-none-match", ""):
+        if (wanted := _tags(request, "if-match")) and wanted.isdisjoint((tag, "*")):
+            raise Problematic("the response has changed", hint="Ask without If-Match", code="precondition_failed")
+        if _tags(request, "if-none-match") & {tag, f"W/{tag}", "*"}:  # A proxy that compresses makes the tag weak.
             return Response(None, 304, headers)
         return Response(body, 200, headers, "application/json")
 
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Run a handler that does more than read, and return its response."""
-        given, body, reader = _given(request), await request.body(), _Reader(self, request, token)
+        given, body, reader = parameters_of(request), await request.body(), _Reader(self, request, token)
+        if resource.method != "GET" and not resource.takes and body.strip() not in (b"", b"{}", b"null"):
+            hint = "Give its parameters in the query. A draft is changed only by POST /drafts"
+            raise InvalidInput("this request takes no body", hint=hint, code="malformed")
 
         def write(answer: Any, at: Look | FinalBlock) -> bytes:
             return _written(resource, answer, at, given, request)
@@ -197,9 +202,9 @@ def marked(request: Request, response: Response) -> Response:
     return response
 
 
-def _given(request: Request) -> dict[str, str]:
-    query = request.query_params if request.scope["query_string"] else {}
-    return {**query, **{name: unquote(text) for name, text in request.path_params.items()}}
+def _tags(request: Request, header: str) -> set[str]:
+    """Return the entity tags of a conditional request (RFC 9110, section 13.1)."""
+    return {tag.strip() for tags in request.headers.getlist(header) for tag in tags.split(",")}
 
 
 def _written(

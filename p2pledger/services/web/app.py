@@ -12,7 +12,7 @@ from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
-from starlette.routing import BaseRoute, Mount, Route, Router
+from starlette.routing import BaseRoute, Match, Mount, Route, Router
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp
 
@@ -46,7 +46,7 @@ from p2pledger.services.web import (
 from p2pledger.services.web.answers import Answers, marked
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.extensions import declared_script
-from p2pledger.services.web.guard import Guard, Reach
+from p2pledger.services.web.guard import API, Guard, Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.node_session import Desk
@@ -57,7 +57,6 @@ from p2pledger.services.web.tokens import Token, read_token
 
 __all__ = ["API", "application"]
 
-API: Final = "/api/v1"
 STATIC: Final = Path(__file__).parent / "static"
 RESOURCES: Final = (
     *submitting.RESOURCES,  # Routes are tried in order, and these are the busiest.
@@ -133,14 +132,23 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
     async def declared(request: Request) -> Response:
         return Response(declared_script(), media_type="text/javascript")
 
+    resources = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
+    resources += [Route("/openapi.json", openapi), Route("/live", stream)]
+
     async def problem(request: Request, error: Exception) -> Response:
+        if isinstance(error, HTTPException) and error.status_code == 405:
+            # The router knows only the first route of a path, and its refusal also stands for OPTIONS.
+            is_api = request.scope["root_path"] != request.scope.get("app_root_path", "")
+            matching = [one for one in resources if is_api and one.matches(request.scope)[0] is not Match.NONE]
+            methods = {method for one in matching for method in one.methods or ()} or {"GET", "HEAD"}
+            error.headers = {"Allow": ", ".join(sorted({*methods, "OPTIONS"}))}
+            if request.method == "OPTIONS":
+                return Response(None, 204, error.headers)
         return marked(request, response_to(error))
 
-    routes: list[BaseRoute] = [Route(one.path, answering(one), methods=[one.method]) for one in RESOURCES]
-    routes += [Route("/openapi.json", openapi), Route("/live", stream)]
-    routes = [
-        Mount(API, Router(routes, redirect_slashes=False)),
-        Route("/health", health),
+    routes: list[BaseRoute] = [
+        Mount(API, Router(resources, redirect_slashes=False)),
+        Route("/health", health, methods=["GET", "OPTIONS"]),  # OPTIONS is the default of HAProxy's checks.
         Route("/declared.js", declared),
         Mount("/", StaticFiles(directory=STATIC, html=True)),
     ]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import socket
 import struct
 import time
@@ -40,19 +41,27 @@ MAX_HELD_BYTES: Final = 64 * 2**20
 """Of the bodies and responses of all connections that wait for their clients."""
 HEAD_WITHIN_S: Final = 10.0
 """From the start of a connection, or the previous response, to the end of the headers."""
+PROXY_IDLE_S: Final = 120.0
+"""For a trusted proxy to begin its next request. It must close first, or a request could cross our close."""
 STALLED_S: Final = 300.0
 """For the client to take one write of a response."""
 _WRITE_BYTES: Final = 65_536
 _READ_BYTES: Final = 16_384
 _LINGER_S: Final = 5.0
 _SHUTDOWN_S: Final = 3.0
+_ABSOLUTE_TARGET: Final = re.compile(rb"https?://([^/?@]+)(?:/|(?=\?)|$)(.*)", re.IGNORECASE)
 
 _log: Final = logging.getLogger("p2pledger.web")
 
 
-async def serve_http(app: ASGIApp, listener: socket.socket, ended: Callable[[], Awaitable[None]]) -> None:
+async def serve_http(
+    app: ASGIApp,
+    listener: socket.socket,
+    ended: Callable[[], Awaitable[None]],
+    is_proxy: Callable[[str], bool] = lambda address: False,
+) -> None:
     """Serve until ``ended`` returns, then give open requests three seconds. Closes the listener."""
-    server = _Server(app)
+    server = _Server(app, is_proxy)
     async with trio.open_nursery() as connections:
         with trio.socket.from_stdlib_socket(listener) as listening:
             async with trio.open_nursery() as accepting:
@@ -67,8 +76,8 @@ async def serve_http(app: ASGIApp, listener: socket.socket, ended: Callable[[], 
 
 
 class _Server:
-    def __init__(self, app: ASGIApp) -> None:
-        self.app = app
+    def __init__(self, app: ASGIApp, is_proxy: Callable[[str], bool]) -> None:
+        self.app, self.is_proxy = app, is_proxy
         self.connections: set[_Connection] = set()
         self.is_stopping = False
 
@@ -130,6 +139,18 @@ def _head_too_large() -> Problematic:
     return Problematic("the headers are too large", hint=hint, code="headers_too_large")
 
 
+def _origin_form(request: h11.Request) -> tuple[bytes, list[tuple[bytes, bytes]]]:
+    """Return the target as a path with its query, and the headers (RFC 9112, section 3.2)."""
+    headers = list(request.headers)
+    if request.target.startswith(b"/"):
+        return request.target, headers
+    if (request.method, request.target) == (b"OPTIONS", b"*"):
+        return b"/", headers
+    if (found := _ABSOLUTE_TARGET.fullmatch(request.target)) is None:
+        raise _malformed("its target is neither a path nor an HTTP URL")
+    return b"/" + found[2], [(b"host", found[1]), *(each for each in headers if each[0] != b"host")]
+
+
 class _Connection:
     """``waits`` counts the reads and writes in progress that the client can delay. ``since_s`` is when the present
     head, body or part of a response began: a client cannot renew it by sending or taking single bytes."""
@@ -140,7 +161,7 @@ class _Connection:
         self._scope = trio.CancelScope()
         self._is_refused = False
         self.waits = 0
-        self._addresses: tuple[object, object] | None = None
+        self._addresses: tuple[tuple[str, int], object] | None = None
         self._begin_request()
 
     def _begin_request(self) -> None:
@@ -225,23 +246,26 @@ class _Connection:
     async def _read_head(self) -> Scope | None:
         """Return the next request, or None if the client left or took too long."""
         room_bytes, request = MAX_HEAD_BYTES - len(self._http.trailing_data[0]), None
-        with trio.move_on_after(HEAD_WITHIN_S), self._waiting_for_client():
+        may_idle = self._addresses and room_bytes == MAX_HEAD_BYTES and self._server.is_proxy(self._addresses[0][0])
+        with trio.move_on_after(PROXY_IDLE_S if may_idle else HEAD_WITHIN_S) as wait, self._waiting_for_client():
             while (request := self._next_event()) is h11.NEED_DATA:
                 if room_bytes <= 0:
                     raise _head_too_large()
                 if not (data := await self._read(min(room_bytes, _READ_BYTES))):
                     return None
+                if may_idle:
+                    may_idle, wait.deadline = False, trio.current_time() + HEAD_WITHIN_S
                 room_bytes -= len(data)
                 self._http.receive_data(data)
         if not isinstance(request, h11.Request):
             return None
         self.since_s, self._is_head_request = trio.current_time(), request.method == b"HEAD"
-        headers = list(request.headers)
+        target, headers = _origin_form(request)
         if len(headers) > MAX_HEADERS:
             raise _head_too_large()
         if {b"content-length", b"transfer-encoding"} <= {name for name, _ in headers}:
             raise _malformed("it has both Content-Length and Transfer-Encoding")  # A proxy may believe the other one.
-        path, _, query = request.target.partition(b"?")
+        path, _, query = target.partition(b"?")
         try:
             ends = self._stream.socket
             client, server = self._addresses = self._addresses or (ends.getpeername()[:2], ends.getsockname()[:2])

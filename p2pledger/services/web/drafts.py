@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
 from p2pledger.primitives.schema.forms import OPTIONAL
-from p2pledger.primitives.text.parsers import parse_json
+from p2pledger.primitives.text.parsers import parse_json, unique_names
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
 from p2pledger.services.web.read_context import NO_KEY, Look
@@ -33,6 +33,8 @@ from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
 __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
+_DESCRIPTIVE: Final = frozenset({"$schema", "schema", "comment", "description", "note", "title"})
+"""Names in a JSON body that have no effect."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
 
@@ -155,10 +157,21 @@ def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
     return Draft(body, asked, given.signatures, look.names, posted=given.posted)
 
 
+def _members(given: dict[str, Any], *names: str) -> list[Any]:
+    """Return these members of a JSON object. Another one, such as ``max_fee``, would be ignored, so it is refused."""
+    values = [given[name] for name in names]
+    for name in sorted(given.keys() - {*names, *_DESCRIPTIVE}):
+        hint = f"This object has {' and '.join(names)}, and may have a comment"
+        raise InvalidInput(f"there is no field {name[:80]!a}", hint=hint, code="unknown_field")
+    return values
+
+
 async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
-        found = [(line["operation"], dict(line["fields"].items())) for line in parse_json(errand.body)["operations"]]
+        [lines] = _members(parse_json(errand.body, make_object=unique_names), "operations")
+        pairs = [_members(line, "operation", "fields") for line in lines]
+        found = [(name, dict(fields.items())) for name, fields in pairs]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
             raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.

@@ -1,7 +1,8 @@
 """Checks the host, origin, prefix and size of every request.
 
 A third-party page must not read or submit through an operator's browser. ``Origin`` and ``Sec-Fetch-Site`` identify
-such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name.
+such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name. Only
+HTTP/1.0 may omit it, as the health checks of proxies do and browsers never do.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 from functools import lru_cache
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import Any, Final
 from urllib.parse import unquote
 
@@ -25,6 +26,7 @@ from p2pledger.services.web.problems import Problematic, response_to
 
 __all__ = ["Guard", "Reach"]
 
+API: Final = "/api/v1"
 MOST_BODY_BYTES: Final = 1_048_576
 _BODY_WITHIN_S: Final = 20.0
 _MOST_OPEN: Final = 512
@@ -46,8 +48,8 @@ _HEADERS: Final = [(name.lower().encode(), value.encode()) for name, value in _S
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """The host names and path prefix of the API. ``proxies``: the addresses whose ``X-Forwarded-Prefix`` and
-    ``X-Forwarded-For`` are trusted. ``members_only``: every reader needs a member's token."""
+    """The host names and path prefix of the API. ``proxies``: the addresses or networks whose ``X-Forwarded-Prefix``,
+    ``-For`` and ``-Host`` are trusted. ``members_only``: every reader needs a member's token."""
 
     names: Collection[str] = ()
     prefix: str = ""
@@ -56,16 +58,21 @@ class Reach:
 
     @classmethod
     def of(cls, names: Collection[str], prefix: str, proxies: Collection[str], *, members_only: bool = False) -> Reach:
-        """Parse the command-line options. InvalidInput if the prefix is not a path."""
+        """Parse the command-line options. InvalidInput if the prefix is not a path, or a proxy not an address."""
         path = f"/{prefix.strip('/')}".rstrip("/")
         if not _PREFIX.fullmatch(path):
             raise InvalidInput(f"{prefix!r} is not a path", hint="Write it as /ledger", code="bad_prefix")
+        for proxy in proxies:
+            try:
+                ip_network(proxy)
+            except ValueError:
+                hint = "Write it as 10.0.0.5 or 10.0.0.0/24"
+                raise InvalidInput(f"{proxy!r} is not an IP address or network", hint=hint, code="usage") from None
         return cls(names, path, proxies, members_only)
 
     def is_host(self, host: str) -> bool:
         """Whether ``Host`` names this interface."""
-        name = host.rpartition(":")[0] if re.search(r":\d*$", host) and not host.endswith("]") else host
-        if name.lower().rstrip(".") in ("localhost", *(known.lower() for known in self.names)):
+        if (name := _name_of(host)) in ("localhost", *map(_name_of, self.names)):
             return True
         try:
             ip_address(name.strip("[]"))
@@ -73,9 +80,25 @@ class Reach:
             return False
         return True
 
+    def is_proxy(self, peer: str) -> bool:
+        return bool(self.proxies) and _is_among(peer, tuple(self.proxies))
+
+    def is_own_origin(self, origin: str, headers: Headers, peer: str) -> bool:
+        """Whether ``Origin`` is that of this interface.
+
+        A proxy may replace ``Host``, or drop its port. The origin must then have one of our names, and the port must be
+        confirmed: by a trusted proxy's ``X-Forwarded-Host``, by a name behind such a proxy, or by the browser.
+        """
+        scheme, _, host = origin.lower().partition("://")
+        own, usual_port = headers.getlist("host"), ":443" if scheme == "https" else ":80"
+        if self.is_proxy(peer):
+            own += [*self.names, *",".join(headers.getlist("x-forwarded-host")).replace(" ", "").split(",")]
+        is_confirmed = host.removesuffix(usual_port) in (each.lower().removesuffix(usual_port) for each in own)
+        return (is_confirmed or headers.get("sec-fetch-site") == "same-origin") and self.is_host(host)
+
     def prefix_of(self, headers: Headers, client: str) -> str:
         forwarded = headers.get("x-forwarded-prefix", "").rstrip("/")
-        if forwarded and client in self.proxies and _PREFIX.fullmatch(forwarded):
+        if forwarded and self.is_proxy(client) and _PREFIX.fullmatch(forwarded):
             return forwarded
         return self.prefix
 
@@ -86,12 +109,25 @@ class Reach:
         long as the addresses are those of trusted proxies. The client may have written the rest.
         """
         forwarded = ",".join(headers.getlist("x-forwarded-for")).split(",")
-        while peer in self.proxies and forwarded:
+        while self.is_proxy(peer) and forwarded:
             try:
                 peer = str(ip_address(forwarded.pop().strip()))
             except ValueError:
                 break
         return address_group(peer, "")
+
+
+def _name_of(host: str) -> str:
+    """Return a host without its port, in the spelling by which names are compared."""
+    return re.sub(r":\d*$", "", host).lower().rstrip(".")
+
+
+@lru_cache(256)
+def _is_among(address: str, networks: tuple[str, ...]) -> bool:
+    try:
+        return any(ip_address(address) in ip_network(each) for each in networks)
+    except ValueError:
+        return False
 
 
 class Guard:
@@ -116,9 +152,9 @@ class Guard:
 
         self._open += 1
         try:
-            headers = Headers(scope=scope)
-            self._judge(headers)
-            prefix = self._reach.prefix_of(headers, (scope.get("client") or ("",))[0])
+            headers, peer = Headers(scope=scope), (scope.get("client") or ("",))[0]
+            self._judge(headers, peer)
+            prefix = self._reach.prefix_of(headers, peer)
             # A slash in a name or reference, written as %2F, must not part the path.
             if "%" in (path := scope["raw_path"].decode("latin-1")):
                 path = "/".join([unquote(part).replace("%", "%25").replace("/", "%2F") for part in path.split("/")])
@@ -126,7 +162,9 @@ class Guard:
                 query = scope["query_string"].decode("latin-1")
                 await RedirectResponse(f"{prefix}/{'?' if query else ''}{query}")(scope, receive, answer)
                 return
-            inside = path.removeprefix(prefix) if path.startswith(f"{prefix}/") else path
+            # A proxy may have stripped the prefix. If that is /api, the rest may begin with it again.
+            is_stripped = not path.startswith(f"{prefix}/") or (path.startswith(f"{API}/") and len(prefix) < len(API))
+            inside = path if is_stripped else path.removeprefix(prefix)
             there: dict[str, Any] = {**scope, "root_path": prefix, "path": prefix + inside}
             await self._app(there, _Body(receive).receive, answer)
         except P2PLedgerError as error:
@@ -134,18 +172,17 @@ class Guard:
         finally:
             self._open -= 1
 
-    def _judge(self, headers: Headers) -> None:
-        host = headers.get("host", "")
-        if not self._is_host(host):
-            hint = "Use its address, or start it with: p2pledger node web --name " + (host.partition(":")[0] or "NAME")
-            raise Problematic(
-                f"this server does not accept the host name {host[:80]!r}", hint=hint, code="foreign_host"
-            )
+    def _judge(self, headers: Headers, peer: str) -> None:
+        for host in headers.getlist("host"):  # h11 has refused HTTP/1.1 without one.
+            if not self._is_host(host):
+                what = f"this server does not accept the host name {host[:80]!r}"
+                hint = f"Use its address, or start it with: p2pledger node web --name {_name_of(host)[:80] or 'NAME'}"
+                raise Problematic(what, hint=hint, code="foreign_host")
         origin = headers.get("origin")
-        is_foreign = origin is not None and origin.partition("://")[2] != host
+        is_foreign = origin is not None and not self._reach.is_own_origin(origin, headers, peer)
         site, mode = headers.get("sec-fetch-site", "none"), headers.get("sec-fetch-mode", "")
         if is_foreign or (site not in ("none", "same-origin") and mode != "navigate"):
-            hint = "Use this server's explorer, or a program"
+            hint = "Use this server's explorer, or a program. A proxy must forward Host with its port"
             raise Problematic("cross-origin requests are not allowed", hint=hint, code="foreign_origin")
         if self._open > _MOST_OPEN:
             raise Problematic("too many requests are open", hint="Ask again in a second", code="busy")

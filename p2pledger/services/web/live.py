@@ -33,6 +33,7 @@ from p2pledger.services.web.members import happened
 from p2pledger.services.web.node_files import Shelf
 from p2pledger.services.web.problems import Problematic, problem_of
 from p2pledger.services.web.records import json_of
+from p2pledger.services.web.resources import parameters_of
 from p2pledger.services.web.tokens import Token
 
 __all__ = ["Live"]
@@ -64,7 +65,8 @@ class _Stream(Response):
     def __init__(self, tell: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
         self._place = place
         self.status_code, self.media_type, self._tell = 200, "text/event-stream", tell
-        self.init_headers({"Cache-Control": "no-store", "X-Accel-Buffering": "no"})
+        # Without these HAProxy may compress the events and nginx buffers them. Both would delay them.
+        self.init_headers({"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"})
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def until_disconnect() -> None:
@@ -80,7 +82,8 @@ class _Stream(Response):
             await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(until_disconnect)
-                await self._tell(write)
+                if scope["method"] != "HEAD":
+                    await self._tell(write)
                 await write("")
                 nursery.cancel_scope.cancel()
 
@@ -148,13 +151,14 @@ class Live:
 
     async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
         """Read the first part before responding, so that a refusal becomes an HTTP status."""
-        for name in request.query_params:
+        given = parameters_of(request)
+        for name in given:
             if name not in ("account", "after"):
                 raise InvalidInput(
                     f"there is no parameter {name[:80]!r}", hint="It has account, after", code="unknown_field"
                 )
-        after = request.headers.get("last-event-id") or request.query_params.get("after", "now")
-        who = request.query_params.get("account", "")
+        after = request.headers.get("last-event-id") or given.get("after", "now")
+        who = given.get("account", "")
         asked, position = await trio.to_thread.run_sync(self._begin, who, after, token, limiter=self._limiter)
         first, position = await self._page(asked, position)
         # Whoever loses the stream before its first event resumes from here, and not from a later "now".

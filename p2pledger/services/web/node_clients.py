@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -11,6 +12,7 @@ from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.api.outbox import Kept
 from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.read_context import ANSWER_S
 
@@ -40,6 +42,12 @@ class Relay(Client):
 
 
 class Drafter(Ledger):
+    def _note(self, note: str) -> None:
+        """Refuse a plain integer that the library reads in another unit with a warning: no sender reads our log."""
+        if re.search("was taken as .*, counted in (smallest units|milliseconds)", note):
+            hint = "Write an amount as 5000.00 or '500000 units', and a time as 2026-03-02T10:00:00Z"
+            raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")
+
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
         """Like ``draft_of``, but without a fee payer, signers or the directory of all parties."""
         plain, window = self._plain(operations), self.client.genesis.parameters.replay_window

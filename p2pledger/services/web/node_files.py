@@ -17,6 +17,7 @@ from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.market.index.past import NotKept, Past
+from p2pledger.oversight.reports.period import read_height
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.typed_times import read_day, read_time
@@ -122,7 +123,7 @@ def height_of(past: Past, at: str, register: bytes = b"") -> int:
         return past.index.height
     try:
         if re.fullmatch(r"[0-9]{1,20}", at):
-            meant = "height", int(at)
+            meant = "height", read_height(at, past.finals.newest_durable())
         elif ":" in at:
             # A blank in an address is a plus that somebody forgot to write as %2B.
             meant = "time", read_time(re.sub(r"(:[\d.]+) (\d\d:?\d\d)$", r"\1+\2", at))

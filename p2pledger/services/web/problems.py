@@ -31,6 +31,7 @@ _STATUS: Final = {
     "not_found": HTTPStatus.NOT_FOUND,
     "pruned": HTTPStatus.GONE,
     "retired": HTTPStatus.GONE,
+    "precondition_failed": HTTPStatus.PRECONDITION_FAILED,
     "too_large": HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
     "headers_too_large": HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE,
     "not_ready": HTTPStatus.SERVICE_UNAVAILABLE,

@@ -16,6 +16,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, make_dataclass, replace
 from inspect import Parameter, getdoc, signature
 from typing import Annotated, Any, Final, TypeAlias, TypeVar, get_type_hints
+from urllib.parse import unquote
+
+from starlette.requests import Request
 
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
@@ -130,6 +133,18 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
 def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
     """Return the resource of a handler that does more than read. ``takes``: the media types of the body."""
     return replace(read(path, respond, tag), method=method, takes=takes, is_errand=True)
+
+
+def parameters_of(request: Request) -> dict[str, str]:
+    """Return the parameters in the query and the path. InvalidInput if one has two values."""
+    query = request.query_params.multi_items() if request.scope["query_string"] else []
+    given: dict[str, str] = {}
+    for name, text in (*query, *((name, unquote(text)) for name, text in request.path_params.items())):
+        if given.setdefault(name, text) != text:
+            why = f"it is {given[name][:80]!r} and {text[:80]!r}"
+            hint = "Give it once. Commas separate the items of a list"
+            raise InvalidInput(f"parameter {name[:80]} is given twice", why=why, hint=hint, code="bad_field")
+    return given
 
 
 def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ...], int]:

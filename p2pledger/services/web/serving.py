@@ -62,7 +62,7 @@ async def serve(
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
             listening(f"http://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
-            await serve_http(app, listener, trigger)
+            await serve_http(app, listener, trigger, reach.is_proxy)
             nursery.cancel_scope.cancel()
     finally:
         shelf.close()

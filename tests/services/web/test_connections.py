@@ -17,6 +17,7 @@ from p2pledger.services.web.connections import (
     MAX_CHUNKS,
     MAX_HEAD_BYTES,
     MAX_HEADERS,
+    PROXY_IDLE_S,
     STALLED_S,
     serve_http,
 )
@@ -78,10 +79,12 @@ async def rest_of(stream: trio.SocketStream) -> bytes:
 
 
 @asynccontextmanager
-async def running() -> AsyncIterator[Site]:
+async def running(*proxies: str) -> AsyncIterator[Site]:
     site = Site()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(serve_http, Guard(site, Reach()), site.listener, trio.sleep_forever)
+        nursery.start_soon(
+            serve_http, Guard(site, Reach()), site.listener, trio.sleep_forever, Reach(proxies=proxies).is_proxy
+        )
         try:
             yield site
             assert (await site.ask()).endswith(b"fine")
@@ -101,6 +104,28 @@ async def test_a_connection_carries_requests_of_every_kind_in_order() -> None:
         )
         bodies = [answer.partition(b"\r\n\r\n")[2] for answer in answers.split(b"HTTP/1.1 200 OK")[1:]]
         assert bodies == [b"fine", b"fine", b"", b"ab", b"fine"]
+
+
+@pytest.mark.parametrize(
+    ("head", "status"),
+    [
+        ("GET / HTTP/1.0", 200),
+        ("GET / HTTP/1.1", 400),
+        ("GET / HTTP/1.0\r\nHost: other.example", 421),
+        ("GET / HTTP/1.0\r\nOrigin: null", 403),
+        ("GET / HTTP/1.0\r\nOrigin: http://localhost", 403),
+        ("GET HTTP://localhost:1?a HTTP/1.1\r\nHost: other.example", 200),
+        ("GET http://other.example/ HTTP/1.1\r\nHost: localhost", 421),
+        ("GET http://other.example/ HTTP/1.0", 421),
+        ("GET http://localhost@other.example/ HTTP/1.1\r\nHost: localhost", 400),
+        ("GET ftp://localhost/ HTTP/1.1\r\nHost: localhost", 400),
+        ("CONNECT localhost:1 HTTP/1.1\r\nHost: localhost", 400),
+        ("GET * HTTP/1.1\r\nHost: localhost", 400),
+    ],
+)
+async def test_the_host_is_checked_in_every_form_of_a_request(head: str, status: int) -> None:
+    async with running() as site:
+        assert int((await site.ask(f"{head}\r\n\r\n".encode()))[9:12]) == status
 
 
 async def test_a_client_that_expects_100_continue_gets_it() -> None:
@@ -165,6 +190,20 @@ async def test_every_wait_for_a_client_ends(mock_clock) -> None:
             mock_clock.jump(STALLED_S)
             await wait_all_tasks_blocked(0.01)
         assert (await rest_of(blocked)).startswith(b"HTTP/1.1 200")
+
+
+async def test_a_trusted_proxy_may_pause_between_requests_but_not_within_one(mock_clock) -> None:
+    async with running("127.0.0.1") as site:
+        silent, reused, dribbling, idle = [await site.connect(data) for data in (b"", *[request()] * 3)]
+        await dribbling.send_all(b"GET / HT")
+        await wait_all_tasks_blocked(0.01)
+        mock_clock.jump(HEAD_WITHIN_S)
+        assert (await rest_of(silent), (await rest_of(dribbling)).count(b"fine")) == (b"", 1)
+        mock_clock.jump(PROXY_IDLE_S - HEAD_WITHIN_S - 1)
+        await reused.send_all(request("GET /", "Connection: close"))
+        assert (await rest_of(reused)).count(b"fine") == 2
+        mock_clock.jump(1)
+        assert (await rest_of(idle)).count(b"fine") == 1
 
 
 async def test_the_slowest_connection_makes_room_for_a_new_one(mock_clock, monkeypatch) -> None:

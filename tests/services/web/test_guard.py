@@ -5,6 +5,7 @@ import socket
 from urllib.parse import urlsplit
 
 import pytest
+from starlette.datastructures import Headers
 
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.errors import InvalidInput
@@ -57,6 +58,12 @@ def test_what_is_final_is_sent_once(web: Web) -> None:
     first, _ = web.ask("/api/v1/parties?at=1")
     again, body = web.ask("/api/v1/parties?at=1", If_None_Match=first.getheader("ETag") or "")
     assert (again.status, body) == (304, b"")
+    for headers, status in (
+        ({"If_None_Match": "*"}, 304),
+        ({"If_Match": first.getheader("ETag")}, 200),
+        ({"If_Match": f"W/{first.getheader('ETag')}"}, 412),
+    ):
+        assert web.ask("/api/v1/parties?at=1", **headers)[0].status == status
     newest, _ = web.ask("/api/v1/parties")
     assert newest.getheader("Cache-Control") == "private, no-cache"
 
@@ -74,6 +81,36 @@ def test_behind_a_proxy(cluster: Cluster) -> None:
             response, body = web.ask(path, **headers)
             assert response.status == 200, body
             assert json.loads(body)["next"].startswith(begins)
+
+
+def test_a_proxy_may_strip_the_prefix_api(cluster: Cluster) -> None:
+    with served(folder_of(cluster.directory), reach=Reach.of((), "/api", ())) as web:
+        for path in ("/api/api/v1/parties?limit=1", "/api/v1/parties?limit=1"):
+            assert json.loads(web.ask(path)[1])["next"].startswith("/api/api/v1/parties?")
+
+
+@pytest.mark.parametrize(
+    ("origin", "headers", "peer", "is_own"),
+    [
+        ("https://ledger.example", {"host": "Ledger.example:443"}, "10.1.0.1", True),
+        ("https://ledger.example", {"host": "127.0.0.1:8080"}, "10.0.0.1", True),
+        ("https://ledger.example", {"host": "ledger.example:8080"}, "10.1.0.1", False),
+        ("http://books.example:8000", {"host": "books.example"}, "10.0.0.1", True),
+        ("http://books.example", {"host": "127.0.0.1:8080"}, "10.0.0.1", False),
+        ("http://ledger.example:81", {"host": "localhost", "x-forwarded-host": "ledger.example:81"}, "10.0.0.1", True),
+        ("http://ledger.example:81", {"host": "localhost", "x-forwarded-host": "ledger.example:81"}, "10.1.0.1", False),
+        ("null", {"host": "localhost", "sec-fetch-site": "same-origin"}, "10.0.0.1", False),
+    ],
+)
+def test_only_a_trusted_proxy_confirms_an_origin(origin: str, headers: dict[str, str], peer: str, is_own: bool) -> None:
+    reach = Reach.of(["ledger.example", "books.example:8000"], "", ["10.0.0.0/24"])
+    assert reach.is_own_origin(origin, Headers(headers), peer) == is_own
+
+
+def test_a_proxy_is_named_by_its_address() -> None:
+    assert Reach.of((), "", ["0:0:0:0:0:0:0:1"]).is_proxy("::1")
+    with pytest.raises(InvalidInput, match="'localhost' is not an IP address"):
+        Reach.of((), "", ["localhost"])
 
 
 def test_nobody_else_says_where_it_is(web: Web) -> None:

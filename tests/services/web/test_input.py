@@ -1,0 +1,101 @@
+"""Each parameter and each member of a JSON body is applied or refused by name, unless it only describes."""
+
+import json
+
+import pytest
+
+from p2pledger.sync import Cluster
+from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
+
+pytestmark = pytest.mark.slow
+
+TRANSFER = {"source": "broker-1", "target": "broker-2", "asset": CNY, "amount": "50"}
+LEGS = [
+    {"giver": "broker-1", "taker": "broker-2", "asset": CND, "amount": "1"},
+    {"giver": "broker-2", "taker": "broker-1", "asset": CNY, "amount": "100"},
+]
+INSTRUCT = {
+    "by": "broker-1", "origin": "party", "counterparty": "broker-2", "reference": "R", "trade_day": "2026-03-02",
+    "settle_day": "2026-03-04", "tolerance": "0", "leg_count": 2, "legs": LEGS,
+}  # fmt: skip
+OFFER = {"by": "broker-1", "gives": CND, "gives_amount": 1, "takes": CNY, "takes_amount": 100, "lots": 1}
+
+
+def body(operation: str, fields: dict[str, object], **changed: object) -> str:
+    return json.dumps({"operations": [{"operation": operation, "fields": fields | changed}]})
+
+
+@pytest.fixture(scope="module")
+def token(cluster: Cluster, web: Web) -> dict[str, str]:
+    return bearer(web, keypair(cluster, "broker-1"))
+
+
+@pytest.mark.parametrize(
+    ("path", "named"),
+    [
+        ("trades?party=broker-1&party=broker-2", "parameter party is given twice"),
+        ("parties?at=1&at=2", "parameter at is given twice"),
+        ("parties/broker-1/positions?who=broker-2", "parameter who is given twice"),
+        ("drafts?who=broker-1&who=broker-2", "parameter who is given twice"),
+        ("live?account=broker-1&account=broker-2", "parameter account is given twice"),
+        ("parties?at=20260302", "write a date as 2026-03-02"),
+        ("trades?first=20260302", "write a date as 2026-03-02"),
+        ("parties?limit=-1", "limit"),
+        ("parties?limit=1001", "limit"),
+    ],
+)
+def test_a_doubtful_parameter_is_refused_by_name(web: Web, path: str, named: str) -> None:
+    assert named in web.get(path, status=400)["detail"]
+
+
+def test_a_value_is_assumed_once(explorer: Web, objects: dict[str, str]) -> None:
+    path = f"contracts/{objects['contract']}?assume=SHIBOR-3M=0.018,SHIBOR-3M=0.02"
+    assert "twice" in explorer.get(path, status=400)["detail"]
+
+
+def test_a_parameter_may_repeat_its_value(web: Web) -> None:
+    assert len(web.get("parties?limit=1&limit=1")["lines"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("text", "named"),
+    [
+        (body("transfer", TRANSFER).replace('"50"', '"50", "amount": "5000"'), "'amount' appears twice"),
+        (body("transfer", TRANSFER)[:-1] + ', "operations": []}', "'operations' appears twice"),
+        (body("transfer", TRANSFER)[:-1] + ', "fee_payer": "broker-2"}', "no field 'fee_payer'"),
+        (body("transfer", TRANSFER).replace('"fields"', '"amount": "5", "fields"'), "no field 'amount'"),
+        (body("transfer", TRANSFER, currency="USD"), "no field 'currency'"),
+        (body("transfer", TRANSFER, amount=-50), "amount"),
+        (body("transfer", TRANSFER, amount=50.0), "amount"),
+        (body("transfer", TRANSFER, amount="50.001"), "amount"),
+        (body("transfer", TRANSFER, amount=2**64), "amount"),
+        (body("transfer", TRANSFER, amount=True), "amount"),
+        (body("instruct", INSTRUCT, tolerance=5), "5 was taken as 0.05"),
+        (
+            body("instruct", INSTRUCT, legs=json.dumps(LEGS).replace('"1"', '"1", "amount": "9"')),
+            "'amount' appears twice",
+        ),
+        (body("instruct", INSTRUCT, legs=[f"giver=broker-1,taker=broker-2,asset={CND},amount=1,amount=9"]), "twice"),
+        (body("place_offer", OFFER, expires_ms=1_900_000_000), "1900000000 was taken as 1970-01-22"),
+    ],
+)
+def test_a_doubtful_body_is_refused_by_name(web: Web, token: dict[str, str], text: str, named: str) -> None:
+    assert named in web.post("drafts", text.encode(), status=400, **token)["detail"]
+
+
+def test_amounts_count_whole_units_and_comments_change_nothing(web: Web, token: dict[str, str]) -> None:
+    def fields(text: str) -> dict[str, str]:
+        return web.post("drafts", text.encode(), **token)["operations"][0]["fields"]
+
+    commented = body("transfer", TRANSFER, amount=50).replace('"operation', '"comment": "rent", "operation')
+    assert fields(commented)["amount"] == "50.00"
+    for written in ("5.00", "500 units"):
+        assert fields(body("instruct", INSTRUCT, tolerance=written))["tolerance"] == "5.00"
+    assert fields(body("place_offer", OFFER, expires_ms=1_900_000_000_000))["expires_ms"] == "2030-03-17T17:46:40Z"
+
+
+def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str, str]) -> None:
+    path = f"drafts/{web.post('drafts', body('transfer', TRANSFER).encode(), **token)['id']}/submission"
+    amended = body("transfer", TRANSFER, amount="5").encode()
+    assert web.post(path, amended, status=400)["detail"] == "this request takes no body"
+    assert web.post(path, b"{}", status=400)["code"] == "unsigned"
