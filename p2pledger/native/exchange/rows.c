@@ -121,13 +121,14 @@ int p2l_numbers_write(struct p2l_journal *journal, const uint8_t key[P2L_BOOK_KE
 
 enum { TRADING_BOOK_FIELDS_READ = 16 }; /* up to the price limit */
 
-/* Skips from the price limit to `closes_ms`, the only field that rules version 6 has added. */
-static int read_close(struct p2l_reader *reader, uint64_t *closes_ms)
+/* Skips from the price limit to `next_ms`, the last field of the row's version 1. Version 2 adds `closes_ms`. */
+static int read_times(struct p2l_reader *reader, uint64_t version, struct p2l_book_terms *terms)
 {
-    for (int field = TRADING_BOOK_FIELDS_READ; field < TRADING_BOOK_FIELDS; field++)
+    for (int field = TRADING_BOOK_FIELDS_READ; field < TRADING_BOOK_FIELDS - 1; field++)
         if (!p2l_skip_value(reader, 2))
             return 0;
-    return p2l_read_uint(reader, closes_ms);
+    terms->closes_ms = 0;
+    return p2l_read_uint(reader, &terms->next_ms) && (version == 1 || p2l_read_uint(reader, &terms->closes_ms));
 }
 
 int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_book_terms *terms)
@@ -141,8 +142,6 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
         return 0;
     memcpy(terms->id, id, 32);
     reader = p2l_reader_over(row);
-    terms->closes_ms = 0;
-    /* Version 2 of the row has one more field. */
     return p2l_read_array(&reader, &count) && p2l_read_uint(&reader, &version) && (version == 1 || version == 2) &&
            count == version + TRADING_BOOK_FIELDS && read_copy(&reader, terms->venue, 32) &&
            read_copy(&reader, terms->security, 16) && read_copy(&reader, terms->money, 16) &&
@@ -153,7 +152,7 @@ int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], str
            read_switch(&reader, &terms->members_only) && p2l_read_uint(&reader, &terms->phase) &&
            read_switch(&reader, &terms->is_halted) && read_switch(&reader, &terms->must_close) &&
            p2l_read_uint(&reader, &terms->price_limit) && terms->tick != 0 && terms->lot != 0 &&
-           terms->phase <= BOOK_DELISTED && (version == 1 || read_close(&reader, &terms->closes_ms));
+           terms->phase <= BOOK_DELISTED && read_times(&reader, version, terms);
 }
 
 uint64_t p2l_book_value(const struct p2l_book_terms *terms, uint64_t quantity, uint64_t price)

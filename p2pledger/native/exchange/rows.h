@@ -27,7 +27,7 @@ void p2l_reserve_key(uint8_t key[80], const uint8_t asset[16], const uint8_t acc
 struct p2l_book_terms {
     uint8_t id[32], venue[32], security[16], money[16];
     uint64_t tick, lot, buy_lot, tick_value, lowest, highest, reference_price, auction_rule, phase, price_limit;
-    uint64_t closes_ms;
+    uint64_t next_ms, closes_ms;
     int members_only, is_halted, must_close;
 };
 int p2l_book_terms_read(const struct p2l_state *state, const uint8_t id[32], struct p2l_book_terms *terms);

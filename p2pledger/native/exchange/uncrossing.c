@@ -253,6 +253,14 @@ static int step(struct p2l_book *book, struct p2l_uncrossing *work)
 
 /* Tasks --------------------------------------------------------------------------------------------------------- */
 
+/* Whether the book may have closed without noting it, which the rule in Python then does (phases.py). */
+static int lacks_close(const struct p2l_book *book)
+{
+    const struct p2l_book_terms *terms = book->terms;
+    return book->dealings->rules_version >= GATE_DAY_ORDERS_END_WITH_DAY && terms->closes_ms == 0 &&
+           (terms->phase == BOOK_CLOSED || (terms->next_ms != 0 && terms->next_ms <= book->dealings->time_ms));
+}
+
 uint64_t p2l_book_uncross(struct p2l_exchange *exchange, const uint8_t id[32])
 {
     struct p2l_journal *journal = &exchange->dealings->journal;
@@ -261,7 +269,7 @@ uint64_t p2l_book_uncross(struct p2l_exchange *exchange, const uint8_t id[32])
     uint8_t key[P2L_BOOK_KEY];
     uint64_t steps = 0;
     const int found = p2l_uncrossing_read(journal->state, id, &work);
-    if (found < 0 || !p2l_book_open(exchange, id, &book) || !book.listing->is_judged)
+    if (found < 0 || !p2l_book_open(exchange, id, &book) || !book.listing->is_judged || lacks_close(&book))
         return 0;
     if (!found)
         begin(&work, next_stage(&book), 1);

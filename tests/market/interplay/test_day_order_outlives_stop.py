@@ -177,3 +177,44 @@ def test_a_venue_closes_a_book_whose_auction_a_stop_interrupts() -> None:
     world.do(SetBookPhase(book(world).row.venue, book(world).id, BookPhase.CLOSED), "sse")
     run_to(world, at(TODAY, 12, 1))
     assert (world.free("carol", BOND), outcome_of(world, last)[:2]) == (bought, ("expired", 0))
+
+
+def in_auction_of_version_5(kind):
+    """Return a world in which an auction has filled some of 80 pairs of day orders."""
+    if kind == "without a timetable":
+        world = founded(rules_version=5)
+        listed(world)
+        world.do(SetBookPhase(book(world).row.venue, book(world).id, BookPhase.CALL), "sse")
+        run_to(world, at(TODAY, 14, 51))
+    else:
+        world = opened(*((9, 16) if kind == "opening" else (14, 51)), rules_version=5)
+    orders = [each for _ in range(80) for each in (ask("alice", 1, 100), bid("carol", 1, 100))]
+    enter(world, *orders)
+    auction_ms = at(TODAY, 9, 30) if kind == "opening" else at(TODAY, 15)
+    run_to(world, auction_ms - 60_000)
+    world.set_parameters(due_per_block=1)
+    world.wait_until(auction_ms)
+    if kind == "without a timetable":
+        world.do(SetBookPhase(book(world).row.venue, book(world).id, BookPhase.CLOSED), "sse")
+    while work_of(book(world)).stage is not Stage.FILLING:
+        world.block()
+    return world, orders[-1]
+
+
+@pytest.mark.parametrize(
+    ("ended_ms", "goes_on"), [(at(TODAY, 15, 30), True), (at(TODAY, 17), False), (at(TODAY + 1, 10), False)]
+)
+@pytest.mark.parametrize(
+    ("kind", "is_stop"),
+    [("opening", True), ("opening", False), ("closing", True), ("closing", False), ("without a timetable", True)],
+)
+def test_an_auction_of_version_5_goes_on_after_the_upgrade_only_in_its_day(kind, is_stop, ended_ms, goes_on) -> None:
+    world, last = in_auction_of_version_5(kind)
+    if is_stop:
+        stopped(world, ended_ms)
+    bought = world.free("carol", BOND)
+    assert bought < 80
+    world.rules_version = 6
+    (run_to if is_stop else outage_until)(world, ended_ms + 10_000)
+    expected = (80, ("filled", 1)) if goes_on else (bought, ("expired", 0))
+    assert (world.free("carol", BOND), outcome_of(world, last)[:2]) == expected

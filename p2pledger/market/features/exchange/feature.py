@@ -12,9 +12,8 @@ from p2pledger.market.features.exchange.indexes import BOOKS_BY_ASSET
 from p2pledger.market.features.exchange.invariants import check_books, check_orders
 from p2pledger.market.features.exchange.matching import expire_order, withdraw_for_order
 from p2pledger.market.features.exchange.order_rules import CancelTradingOrderRule, EnterTradingOrderRule
-from p2pledger.market.features.exchange.phases import delist_books, follow_timetable
+from p2pledger.market.features.exchange.phases import continue_work, delist_books, follow_timetable
 from p2pledger.market.features.exchange.reorganisation import FOLLOWERS
-from p2pledger.market.features.exchange.uncrossing import uncross_book
 from p2pledger.market.features.exchange.venue_rules import (
     AdmitTraderRule,
     HaltBookRule,
@@ -60,7 +59,7 @@ EXCHANGE: Final = Feature(
     },
     scheduled_tasks={
         DueKind.TRADING_ORDER_EXPIRY: expire_order,
-        DueKind.UNCROSS_BOOK: uncross_book,
+        DueKind.UNCROSS_BOOK: continue_work,
         DueKind.BOOK_TIMETABLE: follow_timetable,
         DueKind.DELIST_BOOKS: delist_books,
     },

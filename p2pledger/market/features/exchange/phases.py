@@ -26,8 +26,9 @@ from p2pledger.market.features.exchange.rows import (
     Ticker,
     symbol_key,
 )
-from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, work_of
+from p2pledger.market.features.exchange.uncrossing import RETRY_MS, begin, next_stage, uncross_book, work_of
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
+from p2pledger.market.holdings.stop import stopped_ms
 from p2pledger.market.reading.indexes import request_indexing
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -73,10 +74,19 @@ def start_timetable(book: OrderBook) -> None:
     _apply(book, *max(each for each in entries if each[0] < today or _time_ms(book, *each) <= book.place.time_ms))
 
 
+def continue_work(books: Books, place: BlockContext, reference: bytes) -> int:
+    """Scheduled task: runs the next page of a book's work, which may have begun before rules version 6."""
+    if books.row(BookRow, BookRow.key(reference)) is None:
+        return 1
+    _note_missing_close(OrderBook(books, place, reference))
+    return uncross_book(books, place, reference)
+
+
 def follow_timetable(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: applies the next entry of a timetable, or deletes a delisted book."""
     book = OrderBook(books, place, reference)
-    _note_close(book)  # The calendar may have changed, or the row may be of an earlier rules version.
+    _note_missing_close(book)
+    _note_close(book)  # The calendar may have changed.
     row = book.row
     if row.phase not in _TRADING_PHASES and work_of(book) is not None:
         if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
@@ -125,14 +135,19 @@ def _time_ms(book: OrderBook, day: int, entry: int) -> int:
     return calendar.time_ms(day, min(minute, cut_off) if cut_off < calendar.cut_off_minute else minute)
 
 
-def _next_close_ms(book: OrderBook) -> int:
-    """Return the time of the first closing entry that has not run yet; 0 if none is near, or before rules version 6."""
+def _next_close_ms(book: OrderBook, *, from_last: bool = False) -> int:
+    """Return the time of the first closing entry that has not run yet; 0 if none is near, or before rules version 6.
+
+    ``from_last``: the entry that ran last counts too.
+    """
     row = book.row
     if row.timetable and book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
         calendar = require_calendar(book.books, row.calendar)
-        for day in range(row.next_day, row.next_day + _CLOSE_SEARCH_DAYS):
+        days, first_entry = divmod(row.next_entry - from_last, len(row.timetable))
+        first_day = row.next_day + days
+        for day in range(max(first_day, 0), first_day + _CLOSE_SEARCH_DAYS):
             is_business_day = calendar.is_business_day(day)
-            for entry in range(row.next_entry if day == row.next_day else 0, len(row.timetable)):
+            for entry in range(first_entry if day == first_day else 0, len(row.timetable)):
                 if not is_business_day or row.timetable[entry].phase is BookPhase.CLOSED:
                     return min(max(1, _time_ms(book, day, entry)), U64_MAX)
     return 0
@@ -143,6 +158,18 @@ def _note_close(book: OrderBook) -> None:
     if book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):
         closes_ms = min(row.closes_ms or now_ms, now_ms) if row.phase in _CLOSED_PHASES else _next_close_ms(book)
         book.store(replace(row, closes_ms=closes_ms))
+
+
+def _note_missing_close(book: OrderBook) -> None:
+    """Find the close of a row of rules version 5, once that may have passed. The core declines in the same cases."""
+    row, place = book.row, book.place
+    if row.closes_ms or not place.has(Gate.DAY_ORDERS_END_WITH_DAY):
+        return
+    if row.phase is BookPhase.CLOSED:  # Version 5 closes no book during a stop.
+        latest_ms = place.time_ms - stopped_ms(book.books, place, place.time_ms)
+        book.store(replace(row, closes_ms=min(_next_close_ms(book, from_last=True) or latest_ms, latest_ms)))
+    elif 0 < row.next_ms <= place.time_ms:
+        _note_close(book)
 
 
 def _apply(book: OrderBook, day: int, entry: int, *, is_missed: bool = False) -> None:

@@ -34,7 +34,6 @@ from p2pledger.market.features.exchange.checks import asset_being_counted, requi
 from p2pledger.market.features.exchange.matching import OrderBook, Resting
 from p2pledger.market.features.exchange.rows import (
     AUCTION_GRACE_MS,
-    BookRow,
     Front,
     Immediate,
     Interest,
@@ -89,9 +88,7 @@ def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
 
 
 def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: runs the next page of a book's work."""
-    if books.row(BookRow, BookRow.key(reference)) is None:
-        return 1
+    """Run the next page of a book's work, and return its cost."""
     book, steps = OrderBook(books, place, reference), 0
     if asset_being_counted(books, book.row):
         schedule(books, place.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
