@@ -152,10 +152,9 @@ def require_unpooled(books: Books, asset: bytes, what: str) -> None:
 
 
 def require_no_pool_income(books: Books, what: str) -> None:
-    """Refuse something that must know every holder of a money, while any pool has income or can receive some."""
-    require_unpooled(books, b"", what)
-    for key, _ in books.rows(Income):
-        raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while the pool of {asset_text(key[1:17])} has income")
+    """Refuse something that must know every holder of a money. Even a closed pool may still receive income."""
+    for key, _ in books.rows(Pool):
+        raise Refused(Reason.ASSET_IS_POOLED, f"no {what}: {asset_text(key[1:17])} has a pool")
 
 
 def require_no_pool_account(books: Books, *accounts: bytes) -> None:

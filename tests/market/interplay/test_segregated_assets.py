@@ -153,27 +153,44 @@ def test_a_note_of_an_owner_under_an_order_is_seized_only_whole(terms):
     assert world.free("dave", BOND) == 70
 
 
+def rights_on_money(world):
+    today = world.now_ms // DAY_MS
+    world.do(Define(NEW_SHARE, int(AssetKind.SECURITY), 0, ICBC, "Rights of depositors"), "csdc", "icbc")
+    return AnnounceAction(ICBC, bytes(16), ActionKind.RIGHTS, CASH, 1, NEW_SHARE, 1, today + 1, today + 2)
+
+
+@pytest.mark.parametrize("announced_under", [5, 6])
+def test_no_pool_opens_before_the_record_date_of_rights_on_money(announced_under):
+    """Its income would earn rights, which would go to the keeper's own account."""
+    world = founded(rules_version=announced_under)
+    world.do(rights_on_money(world), "icbc")
+    world.rules_version = 6
+    world.refuse("bad_pool", notes.opening(BOND), "csdc", "issuer", "regulator", rule="rights on CNY@ICBC are pending")
+    world.pass_days(2)
+    notes.open_pool(world, BOND)
+
+
 @pytest.mark.parametrize("has_income", [False, True])
 def test_no_rights_are_distributed_on_money_that_a_pool_can_hold(has_income):
-    """They would go to the keeper's own account."""
+    """They would go to the keeper's own account. A pool that closes after a record date is still paid."""
     world = founded()
     notes.open_pool(world, BOND)
     if has_income:
         notes.enter(world, BOND, "alice", ("alice", 70), ("alice", 30))
-        action = announced(world, ActionKind.INTEREST, 1, 2_000)
+        today = world.now_ms // DAY_MS
+        world.do(
+            AnnounceAction(ISSUER, bytes(16), ActionKind.INTEREST, BOND, 1, CASH, 1, today, today + 7), "issuer", "csdc"
+        )
         world.pass_days(2)
-    today = world.now_ms // DAY_MS
-    world.do(Define(NEW_SHARE, int(AssetKind.SECURITY), 0, ICBC, "Rights of depositors"), "csdc", "icbc")
-    rights = AnnounceAction(ICBC, bytes(16), ActionKind.RIGHTS, CASH, 1, NEW_SHARE, 1, today + 1, today + 2)
+    rights = rights_on_money(world)
     world.refuse("asset_is_pooled", rights, "icbc")
     world.do(ClosePool(CSDC, BOND), "csdc")
     if has_income:
         world.do([notes.withdrawal(BOND, *notes.note_of(world, BOND, each), CSDC) for each in (70, 30)], "csdc")
         world.pass_days(1)
-        assert pool(world).status == "closed"
-        world.refuse("asset_is_pooled", rights, "icbc")
-        world.do(PayPoolIncome(CSDC, BOND, action, CASH, 100, ALICE), "csdc")
-    world.do(rights, "icbc")
+    world.block()
+    assert (pool(world).status, pool(world).income) == ("closed", ())
+    world.refuse("asset_is_pooled", rights, "icbc")
 
 
 # RSCoin

@@ -25,15 +25,19 @@ from p2pledger.market.conditions.pools import (
     put_pool,
     store_pool,
 )
+from p2pledger.market.conditions.reorganisations import Involved, closed_before
 from p2pledger.market.features.confidential.rows import NoteRow, require_pool
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.confidential import ClosePool, OpenPool, PoolKey, ReplacePoolKey, pool_account
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
+from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.policies import SUSPENDED
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolKeys
@@ -86,13 +90,24 @@ def _require_poolable(books: Books, asset: bytes) -> None:
         _require(is_harmless, "a distribution of rights is pending")
 
 
+def _require_no_rights_on_money(books: Books) -> None:
+    """Refuse while rights are announced on any money. A pool may hold it as income, and could not pass them on."""
+    for action in (require_action(books, key[17:49]) for key, _ in books.rows(Involved)):
+        asset = action.terms.asset
+        is_pending = action.terms.kind is ActionKind.RIGHTS and action.status is ActionStatus.ANNOUNCED
+        if is_pending and not closed_before(books, [asset], U64_MAX):  # Only securities close. Reading one refuses.
+            is_money = require_asset(books, asset).kind is AssetKind.MONEY
+            _require(not is_money, f"rights on {asset_text(asset)} are pending")
+
+
 class OpenPoolRule:
     """Opens or reopens an asset's pool, or gives it a new regulator and new keys.
 
     who may     the issuer, the asset's depository and a regulator of another party than the depository, together
     signed by   the issuer, the asset's depository, regulator
     needs       two different keys with their proofs; an asset that has not matured, and has no transfer restrictions,
-                cap table, limit on holders or their shares, or pending vote, reorganisation or distribution of rights
+                cap table, limit on holders or their shares, or pending vote, reorganisation or distribution of
+                rights; from rules version 6 on, no announced rights on any money
     changes     the pool, and its account
     refuses     (unknown_asset), (unknown_register), not_permitted, bad_pool (naming the obstacle), invalid_proof
     """
@@ -108,6 +123,8 @@ class OpenPoolRule:
         _require(has_role(books, regulator, Role.REGULATOR), "the regulator has no such role")
         _require(not same_party(books, regulator, keeper), "keeper and regulator are one party")
         _require_poolable(books, asset)
+        if place.has(Gate.SEGREGATED_ASSETS):
+            _require_no_rights_on_money(books)
         pool, given = pool_of(books, asset), (operation.regulator_key, operation.keeper_key)
         keys = _next_keys(pool.keys if pool else None, *[(each.key, each.box_key) for each in given])
         for each in given:
