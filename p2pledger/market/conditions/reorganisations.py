@@ -421,11 +421,8 @@ def register_closed(books: Books, place: BlockContext, asset: bytes) -> Refused:
     closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.WAITING_ACTIONS_STAY_LOCAL) else None
     if closure is None:
         return Refused(Reason.REGISTER_CLOSED, f"{name} is being reorganised")
-    action = closure.action.hex()[:16]
-    why = f"is being reorganised by action {action}"
-    if closure.is_held:
-        why = f"is closed while the record date of {action} waits (see 'asset action list')"
-    return Refused(Reason.REGISTER_CLOSED, f"{name} {why}; send the transaction again later")
+    why = "waits for the record date of" if closure.is_held else "is being reorganised by"  # A receipt keeps 64 bytes.
+    return Refused(Reason.REGISTER_CLOSED, f"{name} {why} {closure.action.hex()[:16]}")
 
 
 def require_none_closed(books: Books, place: BlockContext) -> None:

@@ -127,9 +127,10 @@ def test_actions_that_a_stop_delays_say_what_they_wait_for():
     assert statuses == ["announced", "waiting"]
     assert f"it waits for the earlier action {merger.id.hex()[:16]}" in why
     for asset, action in ((SHARE, merger), (NEW_SHARE, dividend)):
-        text = str(register_closed(world.books, world.place, asset))
-        assert action.id.hex()[:16] in text
-        assert "send the transaction again later" in text
+        refusal = register_closed(world.books, world.place, asset)
+        text = refusal.rule  # This is all that a receipt keeps.
+        assert text.endswith(action.id.hex()[:16])
+        assert "send again" in str(refusal)
         assert ("being reorganised" in text) == (asset == SHARE)
     with pytest.raises(NoView, match=r"dividend.*asset action list US5949181045@CSDC"):
         ask(world, "alice", ReorganisationStatus, "reorganisation", dividend.id)
