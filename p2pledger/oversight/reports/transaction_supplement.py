@@ -71,7 +71,7 @@ class Supplement:
     @classmethod
     def read(cls, text: str, where: str) -> Supplement:
         """InvalidInput ``bad_table`` names the line and the column of a fault."""
-        table = Table(text, where, ("trade",), wrong=_WRONG)
+        table = Table(text, where, ("trade",), wrong=_WRONG, allows_empty=True, words=NO_PRICE, doubts_points=True)
         numbers: dict[str, int] = {}
         for name in table.header():
             found = re.fullmatch(r"[fF]?([1-9][0-9]?)([_ ].*)?", name)
@@ -86,7 +86,7 @@ class Supplement:
             numbers[name] = number
         rows: dict[str, dict[int, str]] = {}
         places, decimals = {}, [name for name, number in numbers.items() if number in DECIMALS]
-        for line in replace(table, columns=("trade", *numbers), decimals=decimals, allows_empty=True, words=NO_PRICE):
+        for line in replace(table, columns=("trade", *numbers), decimals=decimals):
             key = original_text(line.cells["trade"])
             if key in rows:
                 raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} is there twice")

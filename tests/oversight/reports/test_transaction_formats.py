@@ -86,6 +86,13 @@ def test_a_cell_is_rounded_or_converted_as_the_regulation_says(number: int, cell
     assert read(number, cell) == written
 
 
+def test_a_point_that_may_separate_thousands_is_refused() -> None:
+    with pytest.raises(InvalidInput, match=r"1\.500 is ambiguous"):
+        Supplement.read("trade;f30\nB-1;1.500", "firm.csv")
+    for text, quantity in ("trade;f30;f33\nB-1;1.500;99,5", "1500"), ("trade,f30\nB-1,1.500", "1.5"):
+        assert Supplement.read(text, "firm.csv").rows["B-1"][30] == quantity
+
+
 @pytest.mark.slow
 def test_indicators_are_plain_in_csv_and_a_date_is_no_trading_time(market: Market, tmp_path: Path) -> None:
     (path := tmp_path / "firm.csv").write_text("trade,f5,f25,f65,f9,f35\n,TRUE,false,false,true,\n'=A-1,,,,,7\n")
