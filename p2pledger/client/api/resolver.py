@@ -210,9 +210,9 @@ class Resolver:
         """Return the accounts of the parties whose names look like these texts, by their exact names."""
         if not texts:
             return {}
-        from p2pledger.primitives.market.lookalikes import skeleton_key
+        from p2pledger.primitives.market.lookalikes import name_keys
 
-        keys = [skeleton_key(_PARTY_NAME, text) for text in texts]
+        keys = [key for text in texts for key in name_keys(_PARTY_NAME, text)]
         queries = [("rows", (_LOOKALIKES, (int.from_bytes(key) - 1).to_bytes(32), 1)) for key in keys]
         found = {}
         for key, reply in zip(keys, await self._client.read_shared(RowsAnswer, queries), strict=True):

@@ -31,7 +31,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.market.lookalikes import skeleton_key
+from p2pledger.primitives.market.lookalikes import name_keys
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ProofsAnswer
@@ -99,11 +99,12 @@ class LightClient:
         founders = Names({member.name: member.account for member in self.validators.genesis.members})
         if account := founders.find_account(name):
             return account
-        place = Table.LOOKALIKES, skeleton_key(NameKind.PARTY, name)
-        finality, [proof] = await self._proofs(client, [place])
-        data = proved_row(finality.header.parent_state_root, proof, place)
-        row = None if data is None else Lookalike.decode(data)
-        return Names({row.text: row.owner} if row else {}).find_account(name) or account_named(name)
+        places = [(Table.LOOKALIKES, key) for key in name_keys(NameKind.PARTY, name)]
+        finality, proofs = await self._proofs(client, places)
+        root = finality.header.parent_state_root
+        found = (proved_row(root, proof, place) for proof, place in zip(proofs, places, strict=True))
+        rows = [Lookalike.decode(data) for data in found if data is not None]
+        return Names({row.text: row.owner for row in rows}).find_account(name) or account_named(name)
 
     async def holding(self, client: Client, account: bytes, asset: bytes) -> ProvedHolding:
         """Return an account's holding in the newest certified state. Raises InvalidInput ``unknown_holding``."""

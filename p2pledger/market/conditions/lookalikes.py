@@ -9,7 +9,8 @@ from typing import ClassVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
-from p2pledger.primitives.market.lookalikes import skeleton_key
+from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
+from p2pledger.primitives.market.lookalikes import name_keys, spelling
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct", "take_name"]
@@ -40,22 +41,32 @@ class Lookalike(TableRow):
     uses: int = 1
 
 
+def _key(books: Books, kind: NameKind, text: str, *, by_spelling: bool) -> bytes:
+    """Return the key of the name that looks like this one, or the key that this one would take."""
+    *spelled, key = name_keys(kind, text)
+    if not spelled or not by_spelling:
+        return key
+    first = books.row(Lookalike, key)
+    is_other = first is not None and spelling(first.text) != spelling(text)
+    return spelled[0] if is_other or books.row(Lookalike, spelled[0]) is not None else key
+
+
 def owner_of(books: Books, kind: NameKind, text: str) -> bytes | None:
     """Whose a name is, or one that looks like it; None where it is free."""
-    row = books.row(Lookalike, skeleton_key(kind, text))
+    row = books.row(Lookalike, _key(books, kind, text, by_spelling=True))
     return None if row is None else row.owner
 
 
-def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
-    """``looks_alike``, naming the other, where somebody else bears a name of the same skeleton."""
-    row = books.row(Lookalike, skeleton_key(kind, text))
+def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
+    """``looks_alike``, naming the other, where somebody else bears a name that looks like this one."""
+    row = books.row(Lookalike, _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version)))
     if row is not None and row.owner != owner:
         raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {_owner_text(row)}")
 
 
-def take_name(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
+def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
     """From now on the name is the owner's. To be called after ``require_distinct``."""
-    key = skeleton_key(kind, text)
+    key = _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version))
     row = books.row(Lookalike, key)
     uses = 1 if row is None else row.uses + 1
     books.put(Lookalike, key, Lookalike(kind, text if row is None else row.text, owner, uses))
@@ -63,10 +74,11 @@ def take_name(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
 
 def free_name(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
     """One use of the owner's name ends. Members of the genesis whose names look alike have one owner of it only."""
-    key = skeleton_key(kind, text)
-    row = books.row(Lookalike, key)
-    if row is not None and row.owner == owner:
-        books.put(Lookalike, key, Lookalike(kind, row.text, row.owner, row.uses - 1) if row.uses > 1 else None)
+    for key in name_keys(kind, text):
+        row = books.row(Lookalike, key)
+        if row is not None and row.owner == owner:
+            books.put(Lookalike, key, Lookalike(kind, row.text, row.owner, row.uses - 1) if row.uses > 1 else None)
+            return
 
 
 def _owner_text(row: Lookalike) -> str:

@@ -7,7 +7,8 @@ from p2pledger.engine.ledger.genesis_rows import genesis_branch
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.market.lookalikes import skeleton_key
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.lookalikes import name_keys, spelling
 
 __all__ = ["genesis_state"]
 
@@ -17,7 +18,9 @@ def genesis_state(genesis: Genesis) -> core.Version:
     branch = genesis_branch(genesis)
     for member in genesis.members:
         # Nobody who comes later may bear a name that looks like a member's; members agreed on each other's.
-        key = skeleton_key(NameKind.PARTY, member.name)
+        *spelled, key = name_keys(NameKind.PARTY, member.name)
+        if spelled and Gate.VOWEL_SIGNS.applies(genesis.rules) and (first := branch.get(Table.LOOKALIKES, key)):
+            key = key if spelling(Lookalike.decode(first).text) == spelling(member.name) else spelled[0]
         if branch.get(Table.LOOKALIKES, key) is None:
             branch.put(Table.LOOKALIKES, key, Lookalike(NameKind.PARTY, member.name, member.account).encode())
     return branch.commit()

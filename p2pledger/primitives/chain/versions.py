@@ -122,6 +122,7 @@ class Gate(Enum):
     )
     DAY_ORDERS_END_WITH_DAY = 6, "A book's close holds however late it runs, and any order can be cancelled in a stop."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding and other units that return to a debtor pay its creditors first."
+    VOWEL_SIGNS = 6, "Indic, Thai and Japanese names that differ in vowel or voicing signs no longer count as alike."
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
     FAULTS_END_NO_CONTRACT = 6, "A bug parks a contract's task, instead of dissolving it or skipping its margin calls."
     FINAL_PRICES = 6, "A program can read the last prices of a security before a merger or a spin-off."

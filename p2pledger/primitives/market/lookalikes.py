@@ -10,6 +10,9 @@ need it. The skeleton of a text is made in steps:
     4  letters of other scripts as the Latin letters that they look like; 0 as o, and 1, i, | as l
     5  letters and digits alone: no spaces, hyphens, dots
 
+In the scripts of India and South-East Asia the vowels are marks, and so is the voicing of kana. Names that differ in
+them do not look alike, so from rules version 6 on their *spelling* tells them apart: the skeleton with those marks.
+
 The tables of Unicode grow with every version of Python; those of version 3.2 come with all of them and never change,
 and what they know is folded alike ever since. So all nodes make the same skeletons, whatever they run on.
 """
@@ -23,11 +26,20 @@ from unicodedata import ucd_3_2_0 as unicode
 
 from p2pledger.primitives.hashing import LOOKALIKE_TAG, tagged_hash
 
-__all__ = ["LATIN", "name_is_clean", "skeleton", "skeleton_key"]
+__all__ = ["LATIN", "name_is_clean", "name_keys", "skeleton", "skeleton_key", "spelling"]
 
 _NEVER: Final = frozenset({"Cc", "Cf", "Cn", "Co", "Cs", "Zl", "Zp", "Zs"})
 _BLANK: Final = frozenset("\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0\U0001d159")
 """Fillers and empty patterns: letters and symbols that nobody sees."""
+_SCRIPTS: Final = (
+    *(range(start, start + 0x80) for start in range(0x0900, 0x0F00, 0x80)),  # Devanagari to Lao
+    *(range(0x0F00, 0x1000), range(0x1000, 0x10A0), range(0x1700, 0x1780), range(0x1780, 0x1800)),
+    range(0x3040, 0x3100),
+)
+"""Those whose marks are parts of letters. The last five: Tibetan, Myanmar, the Philippine scripts, Khmer and kana."""
+_NUKTA: Final = 7
+"""The combining class of a dot below, which writers often omit."""
+_SPELLED: Final = 0x80
 LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
     {
         # digits and strokes
@@ -99,6 +111,23 @@ def skeleton(text: str) -> str:
     return "".join(character for character in letters if unicode.category(character)[0] in "LN")
 
 
+def spelling(text: str) -> str:
+    """The skeleton, in which each letter of ``_SCRIPTS`` keeps the marks of its own script, once and in one order."""
+    letters: list[tuple[str, set[str]]] = []
+    script: range | None = None
+    for character in unicode.normalize("NFKD", text):
+        if unicode.category(character)[0] != "M":
+            script = _script_of(character) if unicode.category(character)[0] == "L" else None
+            letters.append((character, set()))
+        elif script is not None and ord(character) in script and unicode.combining(character) != _NUKTA:
+            letters[-1][1].add(character)
+    return "".join(skeleton(letter) + "".join(sorted(marks)) for letter, marks in letters)
+
+
+def _script_of(character: str) -> range | None:
+    return next((each for each in _SCRIPTS if ord(character) in each), None)
+
+
 def _plain(text: str) -> str:
     """Without compatibility forms, and without marks."""
     decomposed = unicode.normalize("NFKD", text)
@@ -108,3 +137,14 @@ def _plain(text: str) -> str:
 def skeleton_key(kind: int, text: str) -> bytes:
     """32 bytes under which table LOOKALIKES knows all names of one kind that look like this one."""
     return tagged_hash(LOOKALIKE_TAG, bytes((kind,)) + skeleton(text).encode())
+
+
+def name_keys(kind: int, text: str) -> tuple[bytes, ...]:
+    """The keys at which to look for a name, in order: that of its spelling, if it can have marks, and its skeleton's.
+
+    The first name of a skeleton has that key. Only a later one, which is spelled otherwise, has its spelling's.
+    """
+    key = skeleton_key(kind, text)
+    if text.isascii() or not any(map(_script_of, skeleton(text))):
+        return (key,)
+    return tagged_hash(LOOKALIKE_TAG, bytes((kind + _SPELLED,)) + spelling(text).encode()), key

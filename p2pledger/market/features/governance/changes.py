@@ -156,7 +156,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
     """The changes that are in force at once, each by itself."""
     match change:
         case to.AdmitMember():
-            members.admit_member(books, change, place.height)
+            members.admit_member(books, change, place.height, place.rules_version)
         case to.SetRoles():
             members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))
         case to.ReinstateMember(member):

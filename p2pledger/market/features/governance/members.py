@@ -26,6 +26,7 @@ from p2pledger.market.conditions.parties import (
 )
 from p2pledger.market.features.governance.rows import OperatorRow
 from p2pledger.market.holdings.flags import set_account_flag
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
 from p2pledger.primitives.market.lookalikes import name_is_clean
@@ -63,7 +64,7 @@ def require_member(books: Books, member: bytes) -> Party:
     return party
 
 
-def admit_member(books: Books, change: AdmitMember, height: int) -> None:
+def admit_member(books: Books, change: AdmitMember, height: int, rules_version: int = FIRST_RULES) -> None:
     """Its account is that of its name, as for the members of the genesis."""
     account = account_named(change.name)
     _require_clean(change.name)
@@ -71,8 +72,8 @@ def admit_member(books: Books, change: AdmitMember, height: int) -> None:
         raise Refused(Reason.ALREADY_REGISTERED, change.name)
     if sum(1 for _ in books.rows(MemberRow)) >= _MOST_ADMITTED:
         raise Refused(Reason.BAD_PROPOSAL, f"votes admit at most {_MOST_ADMITTED} members")
-    require_distinct(books, NameKind.PARTY, change.name, account)
-    take_name(books, NameKind.PARTY, change.name, account)
+    require_distinct(books, NameKind.PARTY, change.name, account, rules_version)
+    take_name(books, NameKind.PARTY, change.name, account, rules_version)
     books.put_account(account, Account(Policy.of(change.key)))
     books.put(Party, account, Party(change.name, role_names(change.roles)))
     books.put(MemberRow, MemberRow.key(account), MemberRow(height))

@@ -91,13 +91,13 @@ class DescribeRule:
         if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
             require_issuable(books, place, asset, 0)  # Its units become real without being issued.
             require_authorised(books, place, asset)
-        require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12])
-        require_distinct(books, NameKind.INSTRUMENT, row.name, asset[:12])
+        require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
+        require_distinct(books, NameKind.INSTRUMENT, row.name, asset[:12], place.rules_version)
         if present is None:
-            take_name(books, NameKind.INSTRUMENT, row.name, asset[:12])
+            take_name(books, NameKind.INSTRUMENT, row.name, asset[:12], place.rules_version)
         else:
             free_name(books, NameKind.TICKER, present.ticker, asset[:12])
-        take_name(books, NameKind.TICKER, operation.ticker, asset[:12])
+        take_name(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
         set_asset_flag(books, asset, AssetFlag.INACTIVE, True)
         set_asset_flag(books, asset, AssetFlag.PERMISSIONED, permissions.is_permissioned(books, asset))
 

@@ -107,12 +107,12 @@ class RegisterPartyRule:
                 sponsor = NOBODY  # Its roles remain those of the genesis or the vote.
         if not is_operator and not changed <= GRANTED_BY_DEPOSITORIES:
             raise Refused(Reason.BAD_PARTY, rule="roles that this sponsor cannot give")
-        require_distinct(books, NameKind.PARTY, name, party)
+        require_distinct(books, NameKind.PARTY, name, party, place.rules_version)
         if present is not None:
             free_name(books, NameKind.PARTY, present.name, party)
             if present.lei:
                 free_name(books, NameKind.LEI, present.lei, party)
-        take_name(books, NameKind.PARTY, name, party)
+        take_name(books, NameKind.PARTY, name, party, place.rules_version)
         if operation.lei:
             take_name(books, NameKind.LEI, operation.lei, party)
         books.put(Party, party, Party(name, roles, operation.lei, operation.country, sponsor))
