@@ -44,7 +44,8 @@ def test_a_sale_and_a_takeover_with_each_partys_own_key(p2pledger, tmp_path):
         terms = f"--asset {SHARE} --price 12.5 --expires-ms 10d --json"
         made = run("broker-1", f"company sale offer --by broker-1 --buyer broker-4 --quantity 90 {terms}")
         sale = json.loads(made)["object"][:8]
-        run("broker-4", f"company sale accept --by broker-4 --sale {sale}")
+        assert json.loads(made)["waits_for"] == ["the buyer to accept the sale"]
+        assert "waits for the company" in run("broker-4", f"company sale accept --by broker-4 --sale {sale}")
         assert "silence approves" in run("broker-8", "party tasks broker-8")
         run("broker-8", f"company sale approve --by broker-8 --sale {sale}")
         assert "investors decide" in run("broker-2", "company sale list broker-2")

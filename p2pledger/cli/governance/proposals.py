@@ -335,6 +335,7 @@ def _send(
     import trio
 
     from p2pledger.cli.governance.proposal_text import standing_text
+    from p2pledger.cli.shared.waiting import print_waits
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.api.ledger import signed_by
     from p2pledger.primitives.market.governance import Decree, Propose
@@ -378,5 +379,6 @@ def _send(
         ending.tell(operation=called)
     else:
         print(f"proposal {line.number}: {standing_text(line)}")
+        print_waits(ending.waits_for)
     if ending.code:
         raise SystemExit(1)

@@ -93,6 +93,8 @@ def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
     if sending.as_json and not operations:
         emit_statement("readers", answer)
     say(_told(answer.statement))
+    if answer.statement.is_closed != closed and not sending.simulate:
+        say(f"waits for further keepers to {'close' if closed else 'open'} it")
 
 
 async def _keepers_here(remote: Remote, node: str) -> list[str]:

@@ -11,6 +11,7 @@ from p2pledger.cli.links.shared import DirectoriesOption, OnOption, chosen, pair
 from p2pledger.cli.options import JsonOption, SignerOption
 from p2pledger.cli.output import command, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import plain_of, time_text
+from p2pledger.cli.shared.waiting import print_waits
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
@@ -155,6 +156,7 @@ def _tell(line: ProposalLine, as_json: bool) -> None:
         emit("p2pledger.link.proposal/1", plain_of(line))
     else:
         print(f"proposal {line.number}: {standing_text(line)}")
+        print_waits([f"further votes on proposal {line.number}"] * (line.status == "open"))
 
 
 @list_command

@@ -12,6 +12,7 @@ from p2pledger.cli.output import emit, lacks_text, say, say_refusal
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
+from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
@@ -100,6 +101,8 @@ class Ending:
     """From its submission until it was seen final."""
     short: tuple[ShortLine, ...] = ()
     """Who lacks what, where it was refused for that."""
+    waits_for: tuple[str, ...] = ()
+    """Who or what has yet to act, although it is final."""
 
     @property
     def values(self) -> dict[str, Any]:
@@ -117,6 +120,7 @@ class Ending:
             "rule": self.rule,
             "seconds": round(self.seconds, 4),
             "short": plain_of(self.short),
+            "waits_for": list(self.waits_for),
         }
 
     @property
@@ -137,6 +141,7 @@ class Ending:
             print(f"{good} at height {self.height}  {told}")
             if made:
                 print(f"made  {made}")
+            print_waits(self.waits_for)
             if self.seconds:
                 say(f"seen final after {self.seconds * 1_000:.0f} ms")
         else:
@@ -183,7 +188,9 @@ async def ended(
     refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))
     rule = rule_named(found.code, found.rule, refused)
     short = await _short_of(client, transaction) if found.code == Reason.INSUFFICIENT_FREE else ()
-    return Ending(transaction.id, transaction.valid_until, found.height, found.code, at, rule, simulate, seconds, short)
+    waits = () if found.code or simulate else await waits_for(client, transaction.operations)
+    result = found.height, found.code, at, rule, simulate, seconds, short, waits
+    return Ending(transaction.id, transaction.valid_until, *result)
 
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:

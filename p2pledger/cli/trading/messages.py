@@ -153,6 +153,8 @@ def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, 
         say(f"stored without effect: {', '.join(stored)}")
     if not numbers:
         say("there is no message to process")
+    if any(each.outcome == "entered" for each in done):
+        say("an instruction, or the cancellation of a matched one, waits for the counterparty's: see 'message status'")
     if queued := len({each.message.number for each in done if each.outcome == "queued"}):
         say(f"{counted(queued, 'message')} in the exceptions queue: p2pledger message queue")
         raise SystemExit(1)

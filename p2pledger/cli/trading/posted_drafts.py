@@ -15,6 +15,7 @@ from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheet
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
+from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import identifier_named
 
@@ -149,17 +150,20 @@ def sign_posted(
         hint = f"Name one account: p2pledger draft sign {identifier} WHO"
         raise InvalidInput("it is not clear who signs", hint=hint, code="usage")
 
-    async def run(drafts: PostedDrafts) -> PostedDraft:
+    async def run(drafts: PostedDrafts) -> tuple[PostedDraft, tuple[str, ...]]:
         accounts = [account_named_by(drafts.names, one) for one in who]
         named = await _draft_named(drafts, identifier)
-        return [await drafts.sign(named, account) for account in accounts][-1]
+        operations = (await drafts.get(named)).operations  # An executed draft has none.
+        signed = [await drafts.sign(named, account) for account in accounts][-1]
+        return signed, await waits_for(drafts.client, operations if signed.status == "executed" else ())
 
     async def leave(drafts: PostedDrafts) -> Draft:
         named = await _draft_named(drafts, identifier)
         return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]))
 
     if path is None:
-        _tell(_session(run, directory, node, who[0], key, timeout_s), as_json)
+        signed, waits = _session(run, directory, node, who[0], key, timeout_s)
+        _tell(signed, as_json, waits)
         return
     draft = _session(leave, directory, node, who[0])
     draft.save(path)
@@ -198,13 +202,15 @@ def _plain(draft: PostedDraft) -> dict[str, Any]:
     return {**plain_of(line), **named, "operations": operations_plain(draft.operations, names)}
 
 
-def _tell(draft: PostedDraft, as_json: bool) -> None:
+def _tell(draft: PostedDraft, as_json: bool, waits: Sequence[str] = ()) -> None:
     from shlex import quote
 
     if as_json:
-        emit("p2pledger.posted_draft/1", _plain(draft))
+        waits = [f"{name} to sign" for name in draft.missing] if draft.status == "open" else waits
+        emit("p2pledger.posted_draft/1", {**_plain(draft), "waits_for": list(waits)})
         return
     print(draft.text())
     print_term_sheets(draft.operations, draft.names)
+    print_waits(waits)
     if draft.status == "open":
         say(f"next: p2pledger draft sign {draft.id.hex()} {quote(draft.missing[0])}")

@@ -1,0 +1,56 @@
+"""A command whose effect waits for somebody else says so, in its text and in its JSON."""
+
+import json
+import shlex
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from p2pledger import sync
+from p2pledger.cli.shared.waiting import ALWAYS, DEPENDS
+from p2pledger.primitives.notation.operations import NAMES
+
+BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
+
+
+def test_the_tables_name_operations() -> None:
+    assert {*ALWAYS, *DEPENDS} <= set(NAMES)
+
+
+@pytest.mark.slow
+def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
+    today = datetime.now(UTC).date()
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+
+        def run(line: str) -> str:
+            done = p2pledger(*shlex.split(line), "--directory", cluster.directory)
+            assert done.code == 0, done
+            return done.data
+
+        def waits(line: str) -> list[str]:
+            return [each.removeprefix("waits for ") for each in run(line).splitlines() if each.startswith("waits for ")]
+
+        legs = f"--legs 'broker-1,broker-2,{BOND},7; broker-2,broker-1,{CASH},700'"
+        terms = f"--reference T-1 --trade-day {today} --settle-day {today + timedelta(3)} {legs}"
+        assert waits(f"instruction enter --by broker-1 --counterparty broker-2 {terms}") == [
+            "broker-2 to affirm instruction T-1"
+        ]
+        assert waits(f"instruction enter --by broker-2 --counterparty broker-1 {terms}") == []
+        hold = "instruction hold --instruction T-1 --party"
+        assert waits(f"{hold} broker-2 --on on") == []
+        assert waits(f"{hold} broker-1 --on off") == ["broker-2 to release instruction T-1 from hold"]
+        assert waits(f"{hold} broker-2 --on off") == []
+
+        cancel = "instruction cancel --instruction T-1 --by"
+        [asked] = waits(f"{cancel} broker-1")
+        assert asked.startswith("broker-2 to cancel too: instruction T-1 is not cancelled yet, and can still settle")
+        assert json.loads(run(f"{cancel} broker-1 --json"))["waits_for"] == [asked]
+        draft = tmp_path / "cancel.draft"
+        run(f"{cancel} broker-1 --draft {draft}")
+        posted = json.loads(run(f"draft post {draft} --by broker-3 --json"))
+        assert posted["waits_for"] == ["broker-1 to sign"]
+        assert waits(f"draft sign {posted['id']} broker-1") == [asked]
+        assert waits(f"{cancel} broker-2") == []
+
+        assert waits("instruction allow-partial --account broker-1 --on on")
+        assert waits(f"tx transfer broker-1 broker-2 {CASH} 1") == []
