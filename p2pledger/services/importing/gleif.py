@@ -37,6 +37,21 @@ _RELATIONSHIP: Final = (
 )  # fmt: skip
 _PATHS: Final = {path: tuple(path.split("/")) for path in (*_ENTITY, *_RELATIONSHIP)}
 _PATH_OF: Final = {names: path for path, names in _PATHS.items()}
+_RECORDS: Final = ("LEIRecord", "RelationshipRecord")
+_DELETION: Final = "Extension/Deletion"
+"""A delta file removes a record by repeating it unchanged, with this element."""
+DELETED: Final = "DELETED"
+"""Takes the place of such a record's registration status."""
+_STATUSES: Final = {
+    "Entity/EntityStatus": ("ACTIVE", "INACTIVE", "NULL"),
+    "Relationship/RelationshipStatus": ("ACTIVE", "INACTIVE", "NULL"),
+    "Registration/RegistrationStatus": (
+        "ISSUED", "PUBLISHED", "LAPSED", "PENDING_TRANSFER", "PENDING_ARCHIVAL", "PENDING_VALIDATION", "TRANSFERRED",
+        "MERGED", "RETIRED", "ANNULLED", "CANCELLED", "DUPLICATE",
+    ),
+}  # fmt: skip
+_STANDING: Final = ("PUBLISHED", "LAPSED", "PENDING_TRANSFER", "PENDING_ARCHIVAL", "TRANSFERRED")
+"""The registration statuses with which a relationship counts."""
 _IN_GOOD_STANDING: Final = ("ISSUED", "PENDING_TRANSFER", "PENDING_ARCHIVAL")
 _LIST: Final = re.compile(r'^\s*\[|"(?:records|relations)"\s*:\s*\[')
 _SPACE: Final = re.compile(r"[\s,]*")
@@ -72,7 +87,7 @@ class Relationship:
     @property
     def is_in_force(self) -> bool:
         """A lapsed record counts: nobody has renewed it, but nobody has reported another parent."""
-        return self.status != "INACTIVE" and self.registration_status not in ("RETIRED", "ANNULLED", "DUPLICATE")
+        return self.status != "INACTIVE" and self.registration_status in _STANDING
 
 
 def read_gleif(path: str | Path) -> Iterator[Entity | Relationship]:
@@ -83,10 +98,16 @@ def read_gleif(path: str | Path) -> Iterator[Entity | Relationship]:
         if not first.startswith(("<", "{", "[")):
             raise ValueError("it is neither XML nor JSON")
         records = (_xml_records if first.startswith("<") else _json_records)(chain([first], chunks))
+        paths: tuple[str, ...] = ()
         for number, fields in enumerate(records, 1):
-            paths = _RELATIONSHIP if _RELATIONSHIP[0] in fields else _ENTITY
+            paths = paths or (_RELATIONSHIP if _RELATIONSHIP[0] in fields else _ENTITY)  # A file has one kind.
             if missing := [each for each in paths[:5] if not fields.get(each, "").strip()]:
                 raise ValueError(f"record {number} has no {missing[0]}")
+            for path, known in _STATUSES.items():
+                if path in fields and (status := fields[path].strip()) not in known:
+                    raise ValueError(f"record {number} has the unknown {path} {status[:40]!r}")
+            if _DELETION in fields:
+                fields["Registration/RegistrationStatus"] = DELETED
             values = [fields.get(each, "").strip() for each in paths]
             yield Relationship(*values) if paths is _RELATIONSHIP else Entity(*values)
     except (ValueError, ExpatError, RecursionError, OSError, EOFError, zipfile.BadZipFile, zlib.error) as error:
@@ -143,7 +164,15 @@ def _json_records(chunks: Iterator[str]) -> Iterator[dict[str, str]]:
         else:
             number += 1
             record = record.get("RelationshipRecord", record) if isinstance(record, dict) else None
-            yield {path: value for path, names in _PATHS.items() if (value := _value_at(record, names))}
+            fields = {path: value for path, names in _PATHS.items() if (value := _value_at(record, names))}
+            yield fields | {_DELETION: ""} if _is_deleted(record) else fields
+
+
+def _is_deleted(record: Any) -> bool:
+    """Full files have the key too, with null."""
+    extension = record.get("Extension") if isinstance(record, dict) else None
+    items = extension.items() if isinstance(extension, dict) else ()
+    return any(key.rpartition(":")[2] == "Deletion" and value is not None for key, value in items)
 
 
 def _value_at(node: Any, names: tuple[str, ...]) -> str:
@@ -167,7 +196,7 @@ def _xml_records(chunks: Iterator[str]) -> Iterator[dict[str, str]]:
 
 
 class _XmlReader:
-    """Collects the wanted fields of each record. Namespace prefixes are ignored, and so are extensions."""
+    """Collects the wanted fields of each record. Namespace prefixes are ignored, and so are other extensions."""
 
     def __init__(self) -> None:
         self.records: list[dict[str, str]] = []
@@ -188,7 +217,13 @@ class _XmlReader:
         names.append(name.rpartition(":")[2])
         if names[0] not in ("LEIData", "RelationshipData") or len(names) > _MAX_DEPTH:
             raise ValueError(f"it has the unexpected element {name[:40]}")
+        if names[-1] in _RECORDS and len(names) < 3:
+            raise ValueError(f"{name[:40]} is outside the list of records")
+        if len(names) == 5 and "/".join(names[3:]) == _DELETION:
+            self._fields[_DELETION] = ""
         self._path = _PATH_OF.get(tuple(names[3:]))
+        if self._path in self._fields:
+            raise ValueError(f"a record has {self._path} twice")
 
     def _text(self, text: str) -> None:
         if self._path is not None:
@@ -196,6 +231,8 @@ class _XmlReader:
 
     def _end(self, name: str) -> None:
         self._path = None
-        if self._names.pop() in ("LEIRecord", "RelationshipRecord") and len(self._names) == 2:
-            self.records.append(self._fields)
+        closed = self._names.pop()
+        if len(self._names) == 2:
+            if closed in _RECORDS:
+                self.records.append(self._fields)
             self._fields = {}

@@ -5,9 +5,9 @@ Only differences are sent, so it can run on every new file. A file may be a delt
 
 from __future__ import annotations
 
-import csv
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -22,7 +22,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.groups import DIRECT_PARENT, FLAGGED, ULTIMATE_PARENT, ultimate_parent
 from p2pledger.primitives.market.parties import lei_is_valid
 from p2pledger.primitives.policies import Policy
-from p2pledger.services.importing.gleif import Entity, Relationship, read_gleif
+from p2pledger.primitives.text.csv_writer import csv_lines
+from p2pledger.services.importing.gleif import DELETED, Entity, Relationship, read_gleif
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.run import import_market
 
@@ -52,6 +53,14 @@ class Extract:
 
     entities: dict[str, Entity] = field(default_factory=dict)
     parents: dict[str, dict[str, str]] = field(default_factory=lambda: {DIRECT_PARENT: {}, ULTIMATE_PARENT: {}})
+    ended: set[tuple[str, str, str]] = field(default_factory=set)
+    """The topic, child and parent of the wanted companies' relationships that have ended."""
+
+    def has_ended(self, lei: str, topic: str, parent: str) -> bool:
+        """Return whether the files end this parent. The record of a former one says nothing of the present one."""
+        if lei in self.parents[topic] and not self.parents[topic][lei]:
+            return (topic, lei, parent) in self.ended
+        return True
 
     def parents_of(self, lei: str) -> dict[str, str]:
         """Return the parents on which the files have a say, by topic."""
@@ -80,19 +89,44 @@ def extract(files: Sequence[str | Path], leis: Collection[str]) -> Extract:
     found = Extract()
     of_relationships = [isinstance(next(read_gleif(each), None), Relationship) for each in files]
     for path in (path for path, is_of in zip(files, of_relationships, strict=True) if is_of):
-        stated: dict[str, dict[str, str]] = {topic: {} for topic in found.parents}
-        for each in read_gleif(path):
-            if isinstance(each, Relationship) and (topic := _TOPIC_OF.get(each.kind)):
-                if each.is_in_force:
-                    stated[topic][each.child] = each.parent
-                else:  # The record of a former parent may follow that of the present one.
-                    stated[topic].setdefault(each.child, "")
-        for topic, parents in stated.items():
-            found.parents[topic] |= parents
+        _read_relationships(path, found, leis)
     wanted = {*leis, *(parent for lei in leis for parent in found.parents_of(lei).values())}
     for path in (path for path, is_of in zip(files, of_relationships, strict=True) if not is_of):
-        found.entities.update((x.lei, x) for x in read_gleif(path) if isinstance(x, Entity) and x.lei in wanted)
+        records = [each for each in read_gleif(path) if isinstance(each, Entity) and each.lei in wanted]
+        found.entities.update((each.lei, each) for each in sorted(records, key=_is_current))
     return found
+
+
+def _is_current(record: Entity | Relationship) -> bool:
+    """While an LEI moves to another issuer, a concatenated file has the records of both."""
+    return record.registration_status not in ("PENDING_ARCHIVAL", "TRANSFERRED")
+
+
+def _read_relationships(path: str | Path, found: Extract, leis: Collection[str]) -> None:
+    """Apply one file. Raises InvalidInput if it gives a wanted company two parents, and neither record has lapsed."""
+    standing: dict[tuple[str, str], dict[str, int]] = {}
+    for each in read_gleif(path):
+        if not isinstance(each, Relationship) or not (topic := _TOPIC_OF.get(each.kind)):
+            continue
+        parents, key = found.parents[topic], (topic, each.child)
+        if each.is_in_force:
+            standing.setdefault(key, {})[each.parent] = _is_current(each) * (1 + (each.registration_status != "LAPSED"))
+            continue
+        if each.registration_status in ("DUPLICATE", "PENDING_VALIDATION"):  # They say nothing of the real record.
+            continue
+        if each.registration_status == DELETED:
+            standing.get(key, {}).pop(each.parent, None)
+        if parents.get(each.child, each.parent) == each.parent:
+            parents[each.child] = ""
+        if each.child in leis:
+            found.ended.add((topic, each.child, each.parent))
+    for (topic, child), ranks in standing.items():
+        best = [parent for parent, rank in ranks.items() if rank == max(ranks.values())]
+        if best[1:] and child in leis:
+            why = f"{child} has both {best[0]} and {best[1]} as its {topic.replace('_', ' ')}"
+            raise InvalidInput(f"cannot read {path}", why=why, code="bad_gleif_file")
+        if best:
+            found.parents[topic][child] = best[-1]
 
 
 async def onboard(
@@ -131,7 +165,9 @@ async def onboard(
         for lei, (name, account) in ({x.lei: (x.legal_name, b"") for x in new} | parties).items():
             claims, entity = found.claims_of(lei), found.entities.get(lei)
             is_unsigned = not account and not dry_run
-            operations = [] if is_unsigned else await _changes(client, issuer, account, claims)
+            operations = (
+                [] if is_unsigned else await _changes(client, issuer, account, claims, partial(found.has_ended, lei))
+            )
             if not found.knows_top(lei) and all(fields["topic"] != DIRECT_PARENT for _, fields in operations):
                 operations = [each for each in operations if each[1]["topic"] != ULTIMATE_PARENT]
             if operations and not dry_run:
@@ -175,7 +211,7 @@ async def _register(rows: Sequence[Sequence[str]], directory: Path, dry_run: boo
     with TemporaryDirectory() as folder:
         path = Path(folder) / "parties.csv"
         with path.open("w", encoding="utf-8", newline="") as file:
-            csv.writer(file).writerows([("name", "roles", "country", "lei", "sponsor", "public_key"), *rows])
+            file.writelines(csv_lines(("name", "roles", "country", "lei", "sponsor", "public_key"), rows))
         report = await import_market([path], directory, dry_run=dry_run, node=node)
     if not report.ok:
         why = "; ".join(str(each).replace(folder, "").lstrip("/") for each in report.problems[:3])
@@ -183,17 +219,22 @@ async def _register(rows: Sequence[Sequence[str]], directory: Path, dry_run: boo
 
 
 async def _changes(
-    client: Client, issuer: bytes, account: bytes, claims: Mapping[str, str]
+    client: Client, issuer: bytes, account: bytes, claims: Mapping[str, str], has_ended: Callable[[str, str], bool]
 ) -> list[tuple[str, dict[str, str]]]:
-    operations = []
+    operations: list[tuple[str, dict[str, str]]] = []
     for topic, value in claims.items():
         row = (await client.row(Claim.table, account + topic_key(topic) + issuer)).value if account else None
         present, fields = Claim.decode(row).value if row else "", {"issuer": issuer.hex(), "subject": account.hex()}
         if present and not value:
-            operations.append(("revoke_claim", {**fields, "topic": topic}))
+            if topic == FLAGGED or has_ended(topic, present.partition(" ")[0]) or _revokes_direct(operations):
+                operations.append(("revoke_claim", {**fields, "topic": topic}))
         elif value != present and not (topic != FLAGGED and present.startswith(f"{value} ")):  # Keep a known name.
             operations.append(("issue_claim", {**fields, "topic": topic, "value": value}))
     return operations
+
+
+def _revokes_direct(operations: Sequence[tuple[str, dict[str, str]]]) -> bool:
+    return any(name == "revoke_claim" and fields["topic"] == DIRECT_PARENT for name, fields in operations)
 
 
 async def _trust(

@@ -89,11 +89,15 @@ def test_files_as_people_save_them(tmp_path, text):
         ('{"records": [7]}', "record 1 has no LEI"),
         ('{"records": [' + "[" * 100_000, "recursion"),
         (f'<!DOCTYPE a [<!ENTITY e "e">]>{LINK}', "DOCTYPE"),
+        (ONE.replace("LAPSED", "SUSPENDED"), "unknown Registration/RegistrationStatus 'SUSPENDED'"),
+        (LINK.replace("<RelationshipRecords>", "").replace("</RelationshipRecords>", ""), "outside the list"),
+        (LINK.replace("</EndNode>", "<NodeID>X</NodeID></EndNode>"), "EndNode/NodeID twice"),
+        (ONE.replace("}]}", '}, {"Relationship": {"StartNode": {"NodeID": "A"}}}]}'), "record 2 has no LEI"),
         ("<html></html>", "unexpected element html"),
         ("LEI,Entity.LegalName", "neither XML nor JSON"),
         ("", "neither XML nor JSON"),
     ],
-    ids=range(12),
+    ids=range(16),
 )
 def test_a_bad_file_is_refused_with_its_cause(tmp_path, data, why):
     with pytest.raises(InvalidInput, match=why):
@@ -126,6 +130,42 @@ def test_parents_through_chains_cycles_and_changes(tmp_path):
     assert extract(files, ()).parents_of(lei("a")) == {"direct_parent": "", "ultimate_parent": ""}
 
 
+def deleted(text):
+    extension = (
+        '<Extension><g:Deletion xmlns:g="g"><g:DeletedAt>2026-11-01T01:00:00Z</g:DeletedAt></g:Deletion></Extension>'
+    )
+    return text.replace("</Registration>", f"</Registration>{extension}")
+
+
+@pytest.mark.parametrize(("deletion", "is_in_force"), [({"gleif:DeletedAt": {"$": "2026-11-01"}}, False), (None, True)])
+def test_a_deletion_in_json(tmp_path, deletion, is_in_force):
+    nodes = {"StartNode": {"NodeID": lei("a")}, "EndNode": {"NodeID": lei("b")}}
+    record = {
+        "Relationship": nodes | {"RelationshipType": "IS_DIRECTLY_CONSOLIDATED_BY", "RelationshipStatus": "ACTIVE"},
+        "Registration": {"RegistrationStatus": "PUBLISHED"},
+        "Extension": {"gleif:Deletion": deletion},
+    }
+    [found] = read_gleif(saved(tmp_path / "rr", json.dumps({"relations": [{"RelationshipRecord": record}]})))
+    assert found.is_in_force is is_in_force
+
+
+def test_only_a_parents_own_record_ends_it(tmp_path):
+    def parent(*texts):
+        files = [saved(tmp_path / str(number), text) for number, text in enumerate(texts)]
+        return extract(files, [lei("a")]).parents_of(lei("a"))["direct_parent"]
+
+    both = relationships(("a", "b", "DIRECTLY", "ACTIVE"), ("a", "c", "DIRECTLY", "ACTIVE"))
+    assert parent(LINK, deleted(LINK)) == ""
+    assert parent(deleted(LINK), LINK) == lei("b")
+    assert parent(LINK, deleted(relationships(("a", "old", "DIRECTLY", "ACTIVE")))) == lei("b")
+    assert parent(LINK, LINK.replace("PUBLISHED", "DUPLICATE")) == lei("b")
+    assert parent("LAPSED".join(both.rsplit("PUBLISHED", 1))) == lei("b")
+    with pytest.raises(InvalidInput, match="has both"):
+        parent(both)
+    moved = entities(("a", "New", "ACTIVE", "ISSUED"), ("a", "Old", "ACTIVE", "TRANSFERRED"))
+    assert extract([saved(tmp_path / "lei", moved)], [lei("a")]).entities[lei("a")].legal_name == "New"
+
+
 @pytest.mark.slow
 def test_onboarding_sends_only_what_a_file_changes(tmp_path):
     def run(*texts, **options):
@@ -145,6 +185,9 @@ def test_onboarding_sends_only_what_a_file_changes(tmp_path):
             assert lines == [(name, "new", "registration lapsed", 3)]
         assert run(ONE, chain) == [(name, "matched", "registration lapsed", 0)]
         assert run(LINK) == [(name, "not in the files", "", 0)], "a delta keeps the ultimate parent"
+        former = relationships(("a", "old", "DIRECTLY", "ACTIVE"), ("a", "old", "ULTIMATELY", "ACTIVE"))
+        assert run(deleted(former)) == [(name, "not in the files", "", 0)]
+        assert run(deleted(LINK)) == run(chain) == [(name, "not in the files", "", 2)]
         assert run(ONE.replace("LAPSED", "ISSUED"), LINK.replace(">ACTIVE", ">INACTIVE")) == [(name, "matched", "", 3)]
 
 
