@@ -5,21 +5,23 @@ from __future__ import annotations
 import json
 import sys
 import time
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.display import visible
 
 if TYPE_CHECKING:
-    from p2pledger.services.importing import Format, Report
+    from p2pledger.services.importing import Format, Report, Sheet
 
 _PROGRESS_EVERY_S: Final = 1.0
 _MAX_DRAFTS_SHOWN: Final = 20
+_MAX_TOTALS_SHOWN: Final = 20
 
 
 @command
@@ -42,7 +44,7 @@ def import_files(
     dates: Annotated[
         str,
         typer.Option(
-            "--dates", metavar="dmy|mdy", help="The order of day and month in 01/02/2026, if the dates are ambiguous."
+            "--dates", metavar="dmy|mdy|ymd", help="The order of day, month and year, if the dates are ambiguous."
         ),
     ] = "",
     encoding: Annotated[
@@ -54,6 +56,26 @@ def import_files(
     ignore: Annotated[
         list[str] | None, typer.Option("--ignore", metavar="NAME", help="A column or sheet to ignore; may be repeated.")
     ] = None,
+    mapping: Annotated[
+        Path | None,
+        typer.Option("--mapping", metavar="FILE", help="How to read the files. A dry run drafts one that is missing."),
+    ] = None,
+    party: Annotated[
+        str, typer.Option("--party", metavar="NAME", help="Whose purchases and sales a file with counterparties lists.")
+    ] = "",
+    zone: Annotated[
+        str, typer.Option("--zone", metavar="ZONE", help="The time zone in which timestamps become dates.")
+    ] = "",
+    hidden: Annotated[
+        str,
+        typer.Option("--hidden", metavar="read|skip", help="What to do with hidden sheets, and hidden or struck rows."),
+    ] = "",
+    correct: Annotated[
+        bool, typer.Option("--correct", help="Cancel and rebook each trade whose row has changed.")
+    ] = False,
+    reverse: Annotated[
+        bool, typer.Option("--reverse", help="Let corrections undo settled trades, by opposite trades.")
+    ] = False,
     *,
     sending: PlainSending,
 ) -> None:
@@ -67,6 +89,8 @@ def import_files(
     Examples: p2pledger import --sample market.xlsx
               p2pledger import market.xlsx --dry-run
               p2pledger import parties.csv trades.csv --encoding gb18030
+              p2pledger import blotter.xlsx --party broker-1 --dry-run --mapping blotter.toml
+              p2pledger import corrected.xlsx --correct
     """
     from p2pledger.services import importing
 
@@ -75,7 +99,12 @@ def import_files(
             raise InvalidInput("--template and --sample take no files, and exclude other actions", code="usage")
         _write(template, sample, sending.as_json)
         return
-    format = importing.Format(decimal, dates, encoding, ignore or ())
+    draft = mapping if mapping and dry_run and not show and not mapping.exists() else None
+    format = importing.Format.load(mapping) if mapping and not draft else importing.Format()
+    given = {"decimal": decimal, "dates": dates, "encoding": encoding, "zone": zone, "hidden": hidden}
+    changes: dict[str, Any] = {key: value for key, value in given.items() if value}
+    defaults = {**format.defaults, "party": party} if party else format.defaults
+    format = replace(format, ignore=(*format.ignore, *(ignore or ())), defaults=defaults, **changes)
     if show:
         if sending.as_json:
             raise InvalidInput("--show prints a JSON object for each row", hint="Leave --json out", code="usage")
@@ -90,15 +119,25 @@ def import_files(
         timeout_s=sending.timeout,
         progress=Progress(),
         on_problem=(lambda problem: None) if sending.as_json else print,
+        correct=correct,
+        reverse=reverse,
     )
     if sending.as_json:
         values = asdict(report)
         values["breaks"] = [
             {**asdict(each), "expected": f"{each.expected:f}", "actual": f"{each.actual:f}"} for each in report.breaks
         ]
+        for sheet in values["sheets"]:
+            sheet["totals"] = {asset: f"{total:f}" for asset, total in sheet["totals"].items()}
         emit("p2pledger.import/1", {"ok": report.ok, "is_complete": report.is_complete, **values})
     else:
         _print(report)
+    if draft:
+        with draft.open("x", encoding="utf-8") as file:
+            file.write(importing.draft_mapping(report, format))
+        say(f'drafted {draft}: replace each "?" in it, and run this command again')
+    elif not mapping and (report.unknown or any("?" in each.columns.values() for each in report.sheets)):
+        say("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
     if not report.ok:
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)
 
@@ -136,7 +175,33 @@ def _show(files: list[Path], format: Format) -> None:
         raise SystemExit(ExitCode.USAGE)
 
 
+def _print_sheet(sheet: Sheet, *, in_full: bool) -> None:
+    """Print what a dry run has read. Any other run names only what it has left out."""
+    name = f"{sheet.file}, sheet {sheet.sheet}" if sheet.sheet else sheet.file
+    if not in_full or not sheet.table:
+        if sheet.left_out:
+            (print if in_full else say)(visible(f"{name}: left out: {'; '.join(sheet.left_out)}"))
+        return
+    read, others = [], dict[str, list[str]]()
+    titles = {"describes": "only describe", "charge": "must be zero", "ignore": "ignored", "?": "not known"}
+    for header, meaning in sheet.columns.items():
+        shown = " ".join(header.split()) + " (hidden)" * (header in sheet.hidden_columns)
+        if meaning in titles:
+            others.setdefault(titles[meaning], []).append(shown)
+        else:
+            read.append(shown if shown == meaning else f"{shown} = {meaning}")
+    totals = [f"{total:,f} {asset}" for asset, total in sheet.totals.items()]
+    if more := len(totals[_MAX_TOTALS_SHOWN:]):
+        totals[_MAX_TOTALS_SHOWN:] = [f"{more:,} more in --json"]
+    print(visible(f"{name}: {counted(sheet.rows, 'row')} of {sheet.table} below the header in row {sheet.header_row}"))
+    for title, items in {"columns": read, **others, "totals": totals, "left out": sheet.left_out}.items():
+        if items:
+            print(visible(f"  {title}: {'; '.join(items)}"))
+
+
 def _print(report: Report) -> None:
+    for sheet in report.sheets:
+        _print_sheet(sheet, in_full=report.is_dry_run)
     if not report.is_valid:
         sys.stdout.flush()
         say(f"{counted(report.problem_count, 'problem')}; nothing was sent")
@@ -146,6 +211,11 @@ def _print(report: Report) -> None:
     print(table(("", *titles), rows, right=titles))
     if any(report.trades.values()):
         print("trades on the ledger: " + ", ".join(f"{count:,} {name}" for name, count in report.trades.items()))
+    if report.corrections:
+        lines = [(each.reference, " and ".join(each.steps), each.was, each.state) for each in report.corrections]
+        print(table(("trade", "correction", "had", "state"), lines))
+        if any(each.state in ("drafted", "waiting") for each in report.corrections):
+            print("A trade stands until its correction is signed. If it is pending, your side puts it on hold.")
     if report.drafts:
         drafts = [(draft, "; ".join(names)) for draft, names in report.drafts.items()]
         print(table(("draft", "has yet to sign"), drafts[:_MAX_DRAFTS_SHOWN]))

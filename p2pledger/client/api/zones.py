@@ -52,7 +52,7 @@ def offsets_of(name: str, since_ms: int) -> ZoneOffsets:
 
     Raises InvalidInput ``unknown_zone`` if this machine does not know it.
     """
-    zone = _zone(name)
+    zone = zone_named(name)
     # In UTC: the difference of two moments of one zone would be that of the clocks on the wall.
     moment = _EPOCH + timedelta(milliseconds=since_ms)
     first = present = _offset(zone, moment)
@@ -88,7 +88,8 @@ def _change_between(zone: ZoneInfo, before: datetime, after: datetime, present: 
     return after
 
 
-def _zone(name: str) -> ZoneInfo:
+def zone_named(name: str) -> ZoneInfo:
+    """Return a zone such as Europe/Berlin. Raises InvalidInput ``unknown_zone``."""
     asked = name.strip()
     try:
         return ZoneInfo(asked)

@@ -7,18 +7,21 @@ reference), and the ledger refuses an identifier twice. So every run starts afre
 what is there, sends the rest, and reconciles. See docs/integrating/import.md.
 """
 
-from p2pledger.services.importing.cells import Format
+from p2pledger.services.importing.mapping import Format, draft_mapping
 from p2pledger.services.importing.reading import read_rows
-from p2pledger.services.importing.report import Break, Counts, Problem, Report
+from p2pledger.services.importing.report import Break, Correction, Counts, Problem, Report, Sheet
 from p2pledger.services.importing.run import import_market, import_market_sync
 from p2pledger.services.importing.samples import write_sample, write_template
 
 __all__ = [
     "Break",
+    "Correction",
     "Counts",
     "Format",
     "Problem",
     "Report",
+    "Sheet",
+    "draft_mapping",
     "import_market",
     "import_market_sync",
     "read_rows",

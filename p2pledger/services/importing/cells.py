@@ -6,165 +6,331 @@ either, the cell is refused.
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache
+from datetime import datetime, timedelta, timezone
+from functools import lru_cache, partial
 from typing import Final, TypeAlias
 
-from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.dates import day_of_text, day_text
+from p2pledger.client.api.zones import zone_named
+from p2pledger.primitives.text.csv_writer import original_text
+from p2pledger.primitives.text.dates import NO_OFFSET, day_of_text, day_text
 from p2pledger.primitives.text.saved_tables import decimal_marks, number_in
 from p2pledger.primitives.text.typed_text import narrow
-from p2pledger.primitives.text.typed_times import read_day
+from p2pledger.primitives.text.typed_times import read_day, read_utc_offset
 from p2pledger.services.importing.columns import Column
+from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
+from p2pledger.services.importing.vocabulary import (
+    MINOR_UNITS,
+    NO_UNIT,
+    UTC_OFFSETS,
+    WORDS,
+    Unit,
+    key_of,
+    unit_of,
+)
 
-Cell: TypeAlias = str | tuple[str, str]
-"""A text, or a typed cell of a workbook: ``("number", "1.234")``, ``("date", "2026-03-02")`` or ``("fault", why)``."""
+Cell: TypeAlias = str | tuple[str, ...]
+"""A text, or a typed cell of a workbook: ``("date", "2026-03-02")``, ``("flag", "TRUE")``, ``("fault", why)``, or
+``("number", "1.234", label)``, where ``label`` is the text that the cell's format shows beside the digits."""
 
 _MONTHS: Final = (
-    *("january", "february", "march", "april", "may", "june"),
-    *("july", "august", "september", "october", "november", "december"),
+    "january jan januar jänner", "february feb februar", "march mar märz mär mrz", "april apr", "may mai",
+    "june jun juni", "july jul juli", "august aug", "september sep sept", "october oct oktober okt", "november nov",
+    "december dec dezember dez",
+)  # fmt: skip
+_MONTH_NUMBERS: Final = {name: number for number, names in enumerate(_MONTHS, start=1) for name in names.split()}
+_TIME: Final = re.compile(
+    r"(?:T|,? +|-(?=\d\d:))(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?:[.,]\d+)?)?"
+    r"(?: ?(?P<half>[AaPp])[Mm]| Uhr)? ?(?P<zone>(?:UTC|GMT)?[+-]\d\d?(?::?\d\d)?|[A-Z]{1,4})?$",
+    re.ASCII,
 )
-_MONTH_NUMBERS: Final = {
-    **{name[:length]: number for number, name in enumerate(_MONTHS, start=1) for length in (3, 9)},
-    "sept": 9,
-}
-_TIME: Final = re.compile(r"[T ]+(?:\d\d?:\d\d(?::\d\d(?:\.\d+)?)?(?: ?[AP]M)?|00:00:00(?:\.0+)?(?:Z|[+-]\d\d:?\d\d))$")
-"""A time of day that leaves no doubt about the date: one without a zone, or midnight."""
-_YEAR_LAST: Final = re.compile(r"(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4})", re.ASCII)
-_DAY_MONTH: Final = re.compile(r"(?P<day>\d\d?)\.?[- ]?(?P<month>[A-Za-z]+)\.?[- ]?(?P<year>\d{4})", re.ASCII)
-_MONTH_DAY: Final = re.compile(r"(?P<month>[A-Za-z]+)\.? (?P<day>\d\d?),? (?P<year>\d{4})", re.ASCII)
-_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|#+)")
+_NUMERIC: Final = re.compile(r"(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4}|\d\d)", re.ASCII)
+_MONTH: Final = r"(?P<month>[A-Za-zä]+)\.?"
+_DAY: Final = r"(?P<day>[0-9]{1,2})(?:st|nd|rd|th|\.)?"
+_NAMED: Final = (
+    re.compile(rf"{_DAY}[-/ ]?{_MONTH},?[-/ ]?(?P<year>[0-9]{{4}}|[0-9]{{2}})"),
+    re.compile(rf"{_MONTH} {_DAY},? (?P<year>[0-9]{{4}})"),
+    re.compile(rf"(?P<year>[0-9]{{4}})[-/ ]{_MONTH}[-/ ]{_DAY}"),
+)
+_WEEKDAY: Final = re.compile(
+    r"^(?:(?:mon|tue|wed|thu|fri|sat|sun|die|mit|don|fre|sam|son)[a-z]*|mo|di|mi|do|fr|sa|so)\.?,? | ?星期.$", re.I
+)
+_LAST_SAFE_HOUR: Final = {"trade_date": 20, "settlement_date": 11}
+"""After it, a time in UTC may belong to the sender's next day: a market is open there, or it is local midnight."""
+_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|NV|REF!|BEZUG!|VALUE!|WERT!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|CALC!|#+)")
 _ROUNDED: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
+_MADE_A_DATE: Final = re.compile(r"\d\d?(?:-|\. )([A-Z][a-zä]{2})|([A-Z][a-zä]{2})[- ]\d\d", re.ASCII)
+_SAVED_NUMBER: Final = re.compile(r"\+?(\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:[.,]00?)?", re.ASCII)
+_PLAIN_NUMBER: Final = re.compile(r"(?:0|[1-9][0-9]{0,30})(?:([.,])[0-9]{1,2})?")
+"""The common case, which has no thousands and can mean only one number."""
+_DRESSED_NUMBER: Final = re.compile(
+    r"([^\d.,]*)((?:(?<!\w)[.,])?\d(?:[\d.,' ]*\d)?(?:E[+-]?\d+)?)(?:[.,]-+)?(.*)", re.I
+)
+_SIGNS: Final = {"": "", "+": "", "-": "-", "()": "-"}
 _MAX_DATE_LENGTH: Final = 60
+_MAX_NUMBER_LENGTH: Final = 100
 _MARK_NAMES: Final = {".": "point", ",": "comma"}
+_FIRST: Final = {"dmy": "day", "mdy": "month", "ymd": "year"}
 
 
-@dataclass(frozen=True, slots=True)
-class Format:
-    """How files are written, where they do not show it. Raises InvalidInput for a value that is not known.
+class UnknownValue(ValueError):
+    """A cell that the table ``kind`` of a mapping's values could translate."""
 
-    ``decimal``: ``.`` or ``,``. ``dates``: ``dmy`` or ``mdy``. ``encoding``: that of CSV files which are not Unicode,
-    such as ``gb18030``. ``ignore``: the names of columns and sheets to leave out.
-    """
-
-    decimal: str = ""
-    dates: str = ""
-    encoding: str = ""
-    ignore: Collection[str] = ()
-
-    def __post_init__(self) -> None:
-        if self.decimal not in ("", ".", ","):
-            raise InvalidInput(f"{self.decimal!r} is no decimal separator", hint="Give '.' or ','", code="usage")
-        if self.dates not in ("", "dmy", "mdy"):
-            raise InvalidInput(f"{self.dates!r} is no order of dates", hint="Give dmy or mdy", code="usage")
-        try:
-            "a".encode(codecs.lookup(self.encoding or "utf-8").name)
-        except (LookupError, ValueError):
-            hint = "For example gb18030, cp1252 or shift_jis"
-            raise InvalidInput(f"{self.encoding!r} is no encoding", hint=hint, code="usage") from None
+    def __init__(self, kind: str, value: str, cause: str) -> None:
+        super().__init__(f"{cause}. A mapping can translate it under [values.{kind}]")
+        self.kind, self.value = kind, value
 
 
 class Spelling:
-    """The decimal separator and the order of dates of one table. ``observe`` all its cells before ``plain`` any."""
+    """The decimal separator and the order of dates of one table. Observe all its cells before reading any.
 
-    def __init__(self, given: Format) -> None:
-        self._given = given
+    With ``has_dotted_days``, 28.12.26 has the day first. In East Asia it has the year first.
+    """
+
+    def __init__(self, given: Format, *, has_dotted_days: bool) -> None:
+        self._given, self._has_dotted_days = given, has_dotted_days
+        self._zone = zone_named(given.zone) if given.zone else None
+        self._values = {
+            kind: {_loosely(text): meant for text, meant in values.items() if meant != UNDECIDED}
+            for kind, values in given.values.items()
+        }
         self._marks = Counter[str]()
         self._orders = Counter[str]()
+        self._has_late_date_cell = False
+        self._mark = self._order = ""
 
-    def observe(self, column: Column, cell: Cell) -> None:
-        if not isinstance(cell, str):
+    def observe_number(self, cell: Cell) -> None:
+        if not isinstance(cell, str) or cell.isdecimal():
             return
-        if column.kind == "number" and not cell.isdecimal() and len(marks := decimal_marks(cell)) == 1:
+        if plain := _PLAIN_NUMBER.fullmatch(cell):
+            self._marks[plain[1]] += 1
+        elif len(marks := decimal_marks(_undressed(cell)[1])) == 1:
             self._marks[marks[0]] += 1
-        elif column.kind == "date" and len(orders := _dates(cell[: _MAX_DATE_LENGTH + 1])) == 1:
-            self._orders.update(order for order, _ in orders if order)
 
-    def plain(self, column: Column, cell: Cell) -> str:
-        """Return the value of a cell, or raise a ValueError that names the cause."""
+    def observe_date(self, cell: Cell) -> None:
         if not isinstance(cell, str):
-            kind, cell = cell
-            if kind == "fault":
-                raise ValueError(cell)
-            if kind == column.kind:
-                return cell
-            if kind == "date":
-                raise ValueError(f"the spreadsheet has made it a date, {cell}. Format the column as text")
-        if not cell:
-            if column.is_required:
-                raise ValueError("it is empty")
-            return ""
-        if _SPREADSHEET_ERROR.fullmatch(cell):
-            raise ValueError(f"it is the spreadsheet's error {cell[:20]}")
-        if column.kind == "number":
-            return self._number(cell)
-        if column.kind == "date":
-            return self._date(cell)
-        return _text(narrow(cell).upper() if column.kind == "code" else cell, column.max_bytes)
+            self._has_late_date_cell |= cell[0] == "date" and cell[1][8:10] > "12"
+        elif len(readings := _moment(cell[: _MAX_DATE_LENGTH + 1])[0]) == 1 and "" not in readings:
+            self._orders.update(readings.keys())
 
-    def _number(self, cell: str) -> str:
-        mark = self._given.decimal or _commonest(self._marks)
+    def decide(self) -> None:
+        """If a table shows both spellings, the cells of the rarer one will be refused."""
+        self._mark = self._given.decimal or max(self._marks, key=self._marks.__getitem__, default="")
+        self._order = self._given.dates or max(self._orders, key=self._orders.__getitem__, default="")
+
+    def reader(self, column: Column, note: str = "") -> Callable[[Cell], str]:
+        """Return a function from a cell that is no number to its value. It raises a ValueError that names the cause.
+
+        ``note``: the order or the zone that the header of a date states.
+        """
+        if column.kind == "reference":
+            return partial(self._reference, column)
+        return lru_cache(1_024)(
+            partial(self._date, column, note) if column.kind == "date" else partial(self._text, column)
+        )
+
+    def number(self, cell: Cell) -> tuple[str, Unit]:
+        """Return a cell's number, or "", and the unit that the cell states."""
+        if not isinstance(cell, str):
+            if cell[0] == "number":
+                return cell[1], self._unit(cell[2]) if cell[2] else NO_UNIT
+        elif (plain := _PLAIN_NUMBER.fullmatch(cell)) and plain[1] in (None, self._mark):
+            return cell.replace(",", ".").rstrip("0").rstrip(".") if plain[1] else cell, NO_UNIT
+        if not (text := self._untyped(cell)):
+            return "", NO_UNIT
+        (sign, digits, label), mark = _undressed(text), self._mark
         try:
-            number = number_in(cell, mark or ".", is_whole="E" in cell.upper())
+            number = number_in(digits, mark or ".", is_whole="E" in digits.upper())
         except ValueError as error:
-            if decimal_marks(cell):
-                raise ValueError(f"it is {cell!r}, but this table has a decimal {_MARK_NAMES[mark]}") from None
-            raise ValueError(f"it {error}") from None
-        if not mark and "E" not in cell.upper() and (other := number_in(cell, ",")) != number:
-            raise ValueError(f"{cell} may mean {number} or {other}. Name the decimal separator with --decimal")
-        return number
+            if mark and decimal_marks(digits):
+                raise ValueError(f"it is {text!r}, but this table has a decimal {_MARK_NAMES[mark]}") from None
+            if not decimal_marks(digits):
+                raise ValueError(f"it {error}") from None
+            number = number_in(digits, mark := ",")
+        if not mark and len(decimal_marks(digits)) == 2 and (other := number_in(digits, ",")) != number:
+            raise ValueError(f"{text} may mean {number} or {other}. Name the decimal separator with --decimal")
+        return number if number == "0" else sign + number, self._unit(label)
 
-    def _date(self, cell: str) -> str:
-        readings = dict(_dates(cell[: _MAX_DATE_LENGTH + 1]))
-        order = self._given.dates or _commonest(self._orders)
+    def _unit(self, label: str) -> Unit:
+        unit = unit_of(self._values.get("unit", {}).get(_loosely(label), label))
+        if unit is None:
+            raise UnknownValue("unit", label, f"it is shown with {label[:40]!r}, which may change its meaning")
+        return unit
+
+    def _untyped(self, cell: Cell) -> str:
+        if isinstance(cell, str):
+            if _SPREADSHEET_ERROR.fullmatch(cell):
+                raise ValueError(f"it is the spreadsheet's error {cell[:20]}")
+            return unwrapped(cell)
+        if cell[0] == "fault":
+            raise ValueError(cell[1])
+        if cell[0] == "date":
+            raise ValueError(f"the spreadsheet has made it a date, {cell[1][:10]}. Format the column as text")
+        if cell[0] == "flag":
+            raise ValueError(f"it is {cell[1]}, which is no text, number or date")
+        if cell[2] and self._values.get("unit", {}).get(_loosely(cell[2])) != "":
+            raise UnknownValue("unit", cell[2], f"it is {cell[1]}, but its format adds {cell[2][:40]!r}")
+        return cell[1]
+
+    def _reference(self, column: Column, cell: Cell) -> str:
+        """Return the reference as it is written: an earlier release may have entered it so."""
+        text = cell if isinstance(cell, str) and not cell.startswith("#") else self._untyped(cell)
+        plain = _checked(column, plain_reference(text))
+        if text.startswith("=") and plain.startswith("="):
+            raise ValueError("it is a formula, which a spreadsheet would replace by its result")
+        if (found := _MADE_A_DATE.fullmatch(plain)) and (found[1] or found[2]).lower() in _MONTH_NUMBERS:
+            raise ValueError(f"the spreadsheet has made it a date, {plain}. Format the column as text")
+        return text if plain else ""
+
+    def _text(self, column: Column, cell: Cell) -> str:
+        is_flag = column.kind == "word" and not isinstance(cell, str) and cell[0] == "flag"
+        text, kind = cell[1] if is_flag else self._untyped(cell), VALUES_OF.get(column.name, "")
+        text = _checked(column, self._values.get(kind, {}).get(_loosely(text), text))
+        if column.kind == "word" and text:
+            if meaning := WORDS[column.name].get(key_of(text)):
+                return meaning
+            known = " or ".join(dict.fromkeys(WORDS[column.name].values()))
+            raise UnknownValue(kind, text, f"{text!r} is not known to mean {known}")
+        if column.kind == "asset":
+            code, at, register = narrow(text).partition("@")
+            if code in MINOR_UNITS:
+                return code + at + register.upper()
+            if re.fullmatch("[A-Z]{2}[a-z]", code):
+                raise UnknownValue(kind, text, f"{code} may be a minor unit of a currency, but is not known")
+        return text if column.kind == "text" else narrow(text).upper()
+
+    def _date(self, column: Column, note: str, cell: Cell) -> str:
+        is_typed = not isinstance(cell, str) and cell[0] == "date"
+        text = cell[1] if is_typed else _checked(column, self._untyped(cell))[: _MAX_DATE_LENGTH + 1]
+        readings, clock, zone = _moment(text)
+        if is_typed and self._orders and not self._has_late_date_cell and not self._given.dates:
+            if text[5:7] != text[8:10]:
+                why = "only the dates that fit both orders have become date cells, so day and month may be swapped"
+                raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
+        day = self._day(text, readings, note if note in _FIRST else self._order)
+        zone = zone or note * (note not in _FIRST)
+        if not zone or not clock:  # Midnight is how programs write a date.
+            return day
+        offset = _offset(zone)
+        if self._zone is None:
+            if offset == timedelta() and clock // timedelta(hours=1) > _LAST_SAFE_HOUR[column.name]:
+                raise ValueError(f"{text} in UTC may be on the market's next day. Name the market's zone with --zone")
+            return day
+        if offset is None:
+            raise ValueError(f"{zone} is not known as one time zone. Write an offset such as +08:00")
+        try:
+            moment = datetime.fromisoformat(day).replace(tzinfo=timezone(offset)) + clock
+            return moment.astimezone(self._zone).date().isoformat()
+        except OverflowError:
+            raise ValueError(f"{text} is beyond the calendar") from None
+
+    def _day(self, text: str, readings: dict[str, str], order: str) -> str:
+        if not order and self._has_dotted_days and re.match(r"\d\d?\.\d\d?\.\d\d(?!\d)", text):
+            order = "dmy"
         if found := readings.get("") or readings.get(order):
             return found
         if not readings:
-            raise ValueError(f"{cell[:_MAX_DATE_LENGTH]!r} is no date with a year of four digits, such as 2026-03-02")
+            raise ValueError(f"{text[:_MAX_DATE_LENGTH]!r} is no date such as 2026-03-02")
         if order:
-            raise ValueError(f"it is {cell}, but this table has the {'day' if order == 'dmy' else 'month'} first")
-        if readings["dmy"] != readings["mdy"]:
-            raise ValueError(f"{cell} may mean {readings['dmy']} or {readings['mdy']}. Give --dates dmy or mdy")
-        return readings["dmy"]
+            raise ValueError(f"it is {text}, but this table has the {_FIRST[order]} first")
+        days = list(dict.fromkeys(readings.values()))
+        if days[1:]:
+            raise ValueError(f"{text} may mean {' or '.join(days)}. Give --dates {' or '.join(readings)}")
+        return days[0]
 
 
-def _commonest(counts: Counter[str]) -> str:
-    """If a table shows both spellings, the cells of the rarer one are refused."""
-    return max(counts, key=counts.__getitem__, default="")
+def text_in(cell: Cell) -> str:
+    """Return a cell as a text, whatever its type; "" for a fault."""
+    return cell if isinstance(cell, str) else "" if cell[0] == "fault" else cell[1]
 
 
-def _text(text: str, max_bytes: int) -> str:
+def unwrapped(text: str) -> str:
+    """Return a text without what protects it from a spreadsheet, and without a workbook's escape of a line end."""
+    if text.startswith('="') and text.endswith('"') and '"' not in text[2:-1]:
+        text = text[2:-1]
+    return original_text(text).replace("_x000D_", "").strip()
+
+
+def plain_reference(text: str) -> str:
+    """Return what is left of a reference when a spreadsheet opens and saves it: 777 for ``="777"`` or ``777.0``."""
+    if text[:1].isalpha() and not text.endswith("_"):
+        return text
+    text = unwrapped(text).removeprefix("'")
+    return found[1].replace(",", "") if (found := _SAVED_NUMBER.fullmatch(text)) else text
+
+
+def _loosely(text: str) -> str:
+    """Letter case is kept: GBp is not GBP."""
+    return " ".join(narrow(text).split())
+
+
+def _checked(column: Column, text: str) -> str:
+    if not text and column.is_required:
+        raise ValueError("it is empty")
     if not text.isprintable() and (hidden := [each for each in text if not each.isprintable() and each != "\u3000"]):
         raise ValueError(f"it contains the invisible character U+{ord(hidden[0]):04X}")
     if "\ufffd" in text:
         raise ValueError("it contains U+FFFD: letters were lost when it was saved in another encoding")
-    if len(text.encode()) > max_bytes:
-        raise ValueError(f"it has more than {max_bytes} bytes")
+    if len(text.encode()) > column.max_bytes:
+        raise ValueError(f"it has more than {column.max_bytes} bytes")
     if _ROUNDED.fullmatch(text):
         raise ValueError(f"it is {text}, rounded by a spreadsheet. Format the column as text")
     return text
 
 
+def _undressed(cell: str) -> tuple[str, str, str]:
+    """Return the sign, the digits and the unit of a text such as ``(£1,234.50)`` or ``1.234,50- EUR``."""
+    found = _DRESSED_NUMBER.fullmatch(narrow(unwrapped(cell))) if len(cell) <= _MAX_NUMBER_LENGTH else None
+    if found is None:
+        return "", cell, ""
+    around = f"{found[1]} {found[3]}"
+    sign = _SIGNS.get(re.sub(r"[^-+()]" if "(" in found[1] and ")" in found[3] else r"[^-+]", "", around))
+    if sign is None or re.search(r"\d", around) or around.count("(") != around.count(")"):
+        return "", cell, ""
+    return sign, found[2], re.sub(r"[-+()]", "", around).strip()
+
+
+def _offset(zone: str) -> timedelta | None:
+    if zone in UTC_OFFSETS:
+        return timedelta(hours=UTC_OFFSETS[zone])
+    return None if zone.isalpha() else timedelta(minutes=read_utc_offset(zone) - NO_OFFSET)
+
+
 @lru_cache(maxsize=1_024)
-def _dates(cell: str) -> tuple[tuple[str, str], ...]:
-    """Return the dates that a text may mean, each with the order that it assumes; "" if it assumes none."""
-    text = _TIME.sub("", narrow(cell))
+def _moment(cell: str) -> tuple[dict[str, str], timedelta, str]:
+    """Return the ``_dates`` of a text, its time of day, and its zone."""
+    text = narrow(unwrapped(cell))
+    if (time := _TIME.search(text)) is None:
+        return _dates(text), timedelta(), ""
+    hour, minute, second = int(time["hour"]), int(time["minute"]), int(time["second"] or 0)
+    if time["half"]:
+        hour = hour % 12 + 12 * (time["half"] in "Pp")
+    readings = _dates(text[: time.start()]) if hour < 24 and minute < 60 and second <= 60 else {}
+    return readings, timedelta(hours=hour, minutes=minute, seconds=min(second, 59)), time["zone"] or ""
+
+
+@lru_cache(maxsize=1_024)
+def _dates(text: str) -> dict[str, str]:
+    """Return the dates that a text may mean, by the order that each assumes; "" if it assumes none."""
+    text = _WEEKDAY.sub("", text)
     written: dict[str, str] = {}
-    if found := _YEAR_LAST.fullmatch(text):
-        one, _, other, year = found.groups()
+    if found := _NUMERIC.fullmatch(text):
+        one, _, other, last = found.groups()
+        year = last if last[2:] else f"20{last}"
         written = {"dmy": f"{year}-{other:0>2}-{one:0>2}", "mdy": f"{year}-{one:0>2}-{other:0>2}"}
-    elif found := _DAY_MONTH.fullmatch(text) or _MONTH_DAY.fullmatch(text):
-        written = {"": f"{found['year']}-{_MONTH_NUMBERS.get(found['month'].lower(), 0):02}-{found['day']:0>2}"}
+        if len(one) == len(last):
+            written["ymd"] = f"20{one}-{other:0>2}-{last}"
+    elif found := next(filter(None, (each.fullmatch(text) for each in _NAMED)), None):
+        year = found["year"] if found["year"][2:] else f"20{found['year']}"
+        written = {"": f"{year}-{_MONTH_NUMBERS.get(found['month'].lower(), 0):02}-{found['day']:0>2}"}
     elif not text.isdecimal() or re.fullmatch(r"(19|20)\d{6}", text):  # Spreadsheets count days from 1900 or 1904.
         with suppress(ValueError):
             written = {"": day_text(read_day(text))}
-    readings = []
+    readings = {}
     for order, date in written.items():
         with suppress(ValueError):
-            readings.append((order, day_text(day_of_text(date))))
-    return tuple(readings)
+            readings[order] = day_text(day_of_text(date))
+    return readings

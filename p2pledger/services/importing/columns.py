@@ -11,10 +11,13 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A ``code`` is a text in which letter case does not matter. ``max_bytes`` counts UTF-8."""
+    """A ``code`` is a text in which letter case does not matter. ``max_bytes`` counts UTF-8.
+
+    An ``asset`` is a code that may name a currency or its minor unit. A ``word`` is one of those in ``vocabulary.py``.
+    """
 
     name: str
-    kind: Literal["text", "code", "number", "date"] = "text"
+    kind: Literal["text", "code", "asset", "reference", "word", "number", "date"] = "text"
     is_required: bool = True
     max_bytes: int = 200
 
@@ -30,25 +33,44 @@ TABLES: Final[Mapping[str, tuple[Column, ...]]] = MappingProxyType(
             Column("public_key", "code", is_required=False),
         ),
         "instruments": (
-            Column("instrument", "code"),
+            Column("instrument", "asset"),
             Column("register", "code"),
             Column("name"),
             Column("issuer", is_required=False),
             Column("decimals", "number", is_required=False),
         ),
-        "holdings": (Column("party"), Column("instrument", "code"), Column("quantity", "number")),
+        "holdings": (Column("party"), Column("instrument", "asset"), Column("quantity", "number")),
         "trades": (
-            Column("reference", max_bytes=35),
+            Column("reference", "reference", max_bytes=35),
             Column("trade_date", "date"),
             Column("settlement_date", "date"),
             Column("seller"),
             Column("buyer"),
-            Column("instrument", "code"),
+            Column("instrument", "asset"),
             Column("quantity", "number"),
             Column("amount", "number"),
-            Column("currency", "code"),
+            Column("currency", "asset"),
             Column("calendar", is_required=False, max_bytes=16),
         ),
     }
 )
 """In the order in which they are entered."""
+
+_FURTHER: Final = {
+    "holdings": (Column("register", "code", is_required=False),),
+    "trades": (
+        Column("register", "code", is_required=False),
+        Column("side", "word", is_required=False),
+        Column("party", is_required=False),
+        Column("counterparty", is_required=False),
+        Column("price", "number", is_required=False),
+        Column("action", "word", is_required=False),
+        Column("status", "word", is_required=False),
+        Column("cancelled", "word", is_required=False),
+        Column("replaces", "reference", is_required=False, max_bytes=35),
+    ),
+}
+COLUMNS: Final[Mapping[str, Mapping[str, Column]]] = MappingProxyType(
+    {table: {each.name: each for each in (*own, *_FURTHER.get(table, ()))} for table, own in TABLES.items()}
+)
+"""All columns that a file may have: those of ``TABLES``, and those from which they are derived."""

@@ -1,12 +1,11 @@
-"""A trade as a settlement instruction, and the search for it on the ledger.
+"""The search for the rows' trades on the ledger, and the plan of each correction.
 
-The seller instructs with a salt that follows from the reference, so the ledger refuses the reference a second time. A
-row whose seller was edited would have another identifier; the search by reference finds its first version.
+A row whose seller was edited has another identifier, and so has a rebooked trade. The search by reference finds all
+versions. ``booking.py`` has their identifiers, and ``corrections.py`` carries out the plans.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
@@ -20,71 +19,71 @@ from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.market.features.settlement.fails.rules import ALLOCATED
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.market.fails import part_id
-from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.names import asset_text, object_id
-from p2pledger.primitives.responses.views import InstructionList, InstructionStatement
+from p2pledger.primitives.responses.views import InstructionLine, InstructionList, InstructionStatement
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.services.importing.booking import MAX_VERSION, REPLACE, Plan, Trade, reference_salt, version_salt
+from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Market, Position
-from p2pledger.services.importing.sending import salt_of
 from p2pledger.services.importing.staging import Changes, Progress, Row, Staging, State
+from p2pledger.services.importing.vocabulary import AMEND
 
 SETTLED: Final = "settled"
 PENDING: Final = "pending"
 CANCELLED: Final = "cancelled"
 RETIRED: Final = "retired"
 """Only its identifier is left, so its terms cannot be compared. It is taken to have settled."""
+CANCELLING: Final = "cancelling"
+"""Pending, and not to be settled: its row cancels it."""
 _NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
+_SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
 _PAGE: Final = 1_000
 _LOOKUPS_A_PAGE: Final = 10
 """A page of the table costs about as much as looking up so many trades."""
 
 
-def reference_salt(reference: str) -> bytes:
-    """References that differ only in letter case, width or leading zeros are one: spreadsheets change these."""
-    return salt_of("trade", re.sub(r"^0+(?=\d+$)", "", narrow(reference).casefold()))
+class Options(NamedTuple):
+    """``is_daily``: references restart each day. ``correct`` and ``reverse`` are those of ``import_market``."""
+
+    is_daily: bool = False
+    correct: bool = False
+    reverse: bool = False
+
+    def salt(self, reference: str, trade_day: int) -> bytes:
+        """Return the identity of a trade, however its reference is written."""
+        return reference_salt(plain_reference(reference), trade_day if self.is_daily else None)
 
 
-class Trade(NamedTuple):
-    """A checked row. ``amount`` is 0 for a delivery free of payment."""
+class _Booking(NamedTuple):
+    """An instruction that is a row's trade or a version of it. ``column`` is the first that differs, as in ``was``.
 
-    salt: bytes
-    reference: str
-    trade_day: int
-    settle_day: int
-    seller: bytes
-    buyer: bytes
-    asset: bytes
-    quantity: int
-    money: bytes
-    amount: int
-    calendar: str
+    ``is_own``: an import has entered it under the row's reference, or has reversed it. ``changes``: what it has moved.
+    """
+
+    found: InstructionStatement
+    trade: Trade
+    is_own: bool
+    is_same: bool
+    column: str
+    was: str
+    status: str
+    changes: Changes
+    has_pieces: bool
 
     @property
-    def id(self) -> bytes:
-        return object_id(Instruct.code, self.seller, self.salt)
-
-    def instruct(self) -> Instruct:
-        legs = (Leg(self.seller, self.buyer, self.asset, self.quantity),) + (
-            (Leg(self.buyer, self.seller, self.money, self.amount),) if self.amount else ()
-        )
-        terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
-        return Instruct(self.seller, self.salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
-
-    def changes(self) -> Iterator[tuple[Position, int]]:
-        """Yield the changes of holdings when it settles."""
-        yield (self.seller, self.asset), -self.quantity
-        yield (self.buyer, self.asset), self.quantity
-        if self.amount:
-            yield (self.buyer, self.money), -self.amount
-            yield (self.seller, self.money), self.amount
+    def is_undone(self) -> bool:
+        return self.status == CANCELLED and not self.has_pieces
 
 
 class Search:
-    """Marks the trades that the ledger has as present, with their status, and notes those that have changed."""
+    """Marks the trades that the ledger has as present, with their status. A row that differs gets a plan, or fails."""
 
-    def __init__(self, market: Market, staging: Staging, progress: Progress) -> None:
-        self._market, self._staging, self._progress = market, staging, progress
+    def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options) -> None:
+        self._market, self._staging, self._progress, self._options = market, staging, progress, options
+        self._may_plan = True
+        self.positions: set[Position] = set()
+        """The holdings that the corrected trades change."""
         self._own = set(market.own)
         self.blind_day = -1
         """Trades that settled up to this day may have retired, and no index can show their references."""
@@ -98,13 +97,15 @@ class Search:
             return
         is_scanned = self._market.reads_all and await self._scan(1 + total // _LOOKUPS_A_PAGE)
         retirement = await retirement_of(self._market.client)
-        if is_scanned and not retirement.height:
-            return
         self._retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
             if retirement.height and past is None:
                 self.blind_day = self._retired_day
+            if is_scanned:
+                await self._follow_scan(past)
+            if is_scanned and not retirement.height:
+                return
             for page in self._staging.pages("trades", State.NEW, *[State.PRESENT] * (not is_scanned)):
                 for row in page:
                     is_old = Trade(*row.data).trade_day <= self._retired_day + 1
@@ -114,8 +115,10 @@ class Search:
 
     async def again(self, rows: Iterable[Row], count: int = 0) -> None:
         """Read the present status of trades that are on the ledger. If their ``count`` is large, a scan is faster."""
+        self._may_plan = False
         if count > _PAGE and self._market.reads_all and not (await retirement_of(self._market.client)).height:
             if await self._scan(count // _LOOKUPS_A_PAGE):
+                await self._follow_scan(None)
                 return
         async with AsyncExitStack() as stack:
             past = await self._index(stack)
@@ -140,73 +143,187 @@ class Search:
             lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines
             for identifier, data in lines:
                 found = InstructionRow.decode(data)
-                if not (row := self._staging.find("trades", reference_salt(found.reference))):
+                if not (row := self._staging.find("trades", self._options.salt(found.reference, found.trade_day))):
                     continue
-                if row.state not in (State.NEW, State.PRESENT, State.ENTERED):
+                if row.state not in _SEARCHED:
                     continue
                 trade = Trade(*row.data)
                 status = _status(found.processing.name.lower(), found.settlement.name.lower())
-                if identifier == trade.id and status != CANCELLED and found.legs_digest == trade.instruct().digest:
+                is_first = not trade.action and not trade.version and identifier == trade.id
+                if is_first and status != CANCELLED and found.legs_digest == trade.instruct().digest:
                     self._present(row, status)
                 else:
-                    await self._compare(row, client, await _instruction(client, identifier))
+                    self._staging.note_namesake(row, identifier)
             if len(lines) < _PAGE:
                 return True
             after = lines[-1][0]
             self._progress("looking up", (number + 1) * _PAGE, 0)
         return False
 
+    async def _follow_scan(self, past: Questions | None) -> None:
+        for row in self._staging.with_namesakes():
+            if row.state in _SEARCHED:
+                await self._look_up(row, past, by_reference=False)
+
     async def _look_up(self, row: Row, past: Questions | None, *, by_reference: bool) -> None:
         trade, client, is_retired = Trade(*row.data), self._market.client, False
-        for asked in (client, past) if past else (client,):
-            try:
-                return await self._compare(row, asked, await _instruction(asked, trade.id))
-            except RequestFailed as error:
-                if error.code not in _NOT_THERE:
-                    raise
-                is_retired |= error.code == "retired"
-        if is_retired and row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
+        found: dict[bytes, tuple[Questions, InstructionStatement]] = {}
+        spellings = trade.spellings()
+        salts = {trade.salt: None} | dict.fromkeys(map(reference_salt, spellings))
+        firsts = [object_id(Instruct.code, trade.seller, salt) for salt in salts]
+        for identifier in dict.fromkeys((*firsts, *self._staging.namesakes(row))):
+            for asked in (client, past) if past else (client,):
+                try:
+                    found[identifier] = asked, await _instruction(asked, identifier)
+                    break
+                except RequestFailed as error:
+                    if error.code not in _NOT_THERE:
+                        raise
+                    is_own = identifier == firsts[0] or (identifier in firsts and not self._options.is_daily)
+                    is_retired |= error.code == "retired" and is_own
+        for reference in dict.fromkeys((*spellings, *(each.line.reference for _, each in found.values()))):
+            for asked, line in await self._referenced(reference, past, by_reference=by_reference):
+                if line.id not in found and not (self._options.is_daily and line.settle_day < trade.trade_day):
+                    found[line.id] = asked, await _instruction(asked, line.id)
+        if self._options.is_daily:
+            found = {key: each for key, each in found.items() if each[1].trade_day == trade.trade_day}
+        if await self._decide(row, trade, list(found.values())) or not is_retired:
+            return None
+        if trade.action:
+            cause = (
+                "the trade has retired, and only an index shows how it ended. Ask a node with one, or remove the row"
+            )
+            return self._staging.fail(row, "reference", cause)
+        if row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
             cause = "a retired trade had this reference: an earlier one, or this one if it was cancelled"
             return self._staging.fail(row, "reference", f"{cause}. Use a new reference, or remove the row")
-        if is_retired:
-            return self._present(row, RETIRED)
-        if by_reference:
-            for each in (await client.instruction_list(reference=trade.reference)).statement.lines:
-                await self._compare(row, client, await _instruction(client, each.line.id))
-        if past:
-            retired = await past.view(InstructionList, "retired_instructions", trade.reference, b"", b"")
-            for line in retired.statement.lines:
-                if line.reference == trade.reference:
-                    await self._compare(row, past, await _instruction(past, line.id))
-        return None
+        return self._present(row, RETIRED)
 
-    async def _compare(self, row: Row, asked: Questions, found: InstructionStatement) -> None:
-        """Decide whether an instruction with the row's reference is that row, its earlier version, or neither."""
-        trade, line = Trade(*row.data), found.line
+    async def _referenced(
+        self, reference: str, past: Questions | None, *, by_reference: bool
+    ) -> list[tuple[Questions, InstructionLine]]:
+        client, after = self._market.client, b""
+        lines: list[tuple[Questions, InstructionLine]] = []
+        while by_reference:
+            page = (await client.instruction_list(reference=reference, after=after)).statement
+            lines += [(client, each.line) for each in page.lines]
+            if not (after := page.next):
+                break
+        if past:
+            retired = await past.view(InstructionList, "retired_instructions", reference, b"", b"")
+            lines += [(past, line) for line in retired.statement.lines if line.reference == reference]
+        return lines
+
+    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Questions, InstructionStatement]]) -> bool:
+        """Compare a row with the instructions that have its reference. Return False if none of them is its trade."""
+        versions = {each.line.id: _version(trade, each) for _, each in found}
+        reversals = {(at - 1, each.line.by) for _, each in found if (at := versions[each.line.id] or 0) % 2}
+        bookings: list[_Booking] = []
+        for asked, each in sorted(
+            found, key=lambda one: (versions[one[1].line.id] or 0, one[1].line.by != trade.seller)
+        ):
+            is_twin = any(each.pair == other.found.line.id for other in bookings)
+            if not is_twin and self._concerns(trade, each, version := versions[each.line.id]):
+                booking = await self._booking(trade, asked, each, version)
+                if (booking.trade.version, booking.trade.buyer) in reversals and booking.status == SETTLED:
+                    booking = booking._replace(is_own=True, status=CANCELLED, changes=[])
+                bookings.append(booking)
+        live = [each for each in bookings if not each.is_undone]
+        undone = [each for each in bookings if each.is_undone and (each.is_own or trade.is_cancellation)]
+        is_repeated = any(each.is_same for each in undone)
+        if not live and not undone:
+            return False
+        booking = next((each for each in live if not each.is_same), (live or undone)[-1])
+        if not live and (is_repeated or trade.is_cancellation):
+            self._present(row, CANCELLED, [])
+        elif booking.is_same and not trade.is_cancellation:
+            self._present(row, booking.status, booking.changes)
+            if trade.version != booking.trade.version:
+                self._staging.set_data(row, tuple(trade._replace(version=booking.trade.version)))
+        elif trade.is_cancellation and trade.action != REPLACE and not booking.is_same:
+            if is_repeated:  # It has been rebooked since.
+                self._present(row, booking.status, booking.changes)
+            else:
+                cause = f"trade {trade.reference} is on the ledger with {booking.was}. A cancellation repeats its terms"
+                self._staging.fail(row, booking.column, cause)
+        elif cause := self._obstacle(trade, booking, len(live), is_repeated=is_repeated):
+            there = f"trade {booking.found.line.reference} is on the ledger"
+            self._staging.fail(row, booking.column, f"{there}{f' with {booking.was}' * bool(booking.was)}. {cause}")
+        else:
+            await self._plan(row, trade, booking, (max(each or 0 for each in versions.values()) | 1) + 1)
+        return True
+
+    def _concerns(self, trade: Trade, found: InstructionStatement, version: int | None) -> bool:
+        """Other parties use the same references, and the same trade may have come another way than by an import."""
+        line = found.line
+        if version is not None:
+            known = {*self._own, *(trade.seller, trade.buyer) * bool(trade.action)}
+            if version % 2 or line.by == trade.seller or not known.isdisjoint((line.by, line.counterparty)):
+                return not version % 2 and bool(found.legs)
+        return (line.by == trade.seller or line.matching == "matched") and any(
+            (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
+        )
+
+    async def _booking(
+        self, trade: Trade, asked: Questions, found: InstructionStatement, version: int | None
+    ) -> _Booking:
+        line, delivery, payment = found.line, found.legs[0], found.legs[-1]
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
-        is_imported = line.id == trade.id or (
-            line.id == object_id(Instruct.code, line.by, trade.salt)
-            and not self._own.isdisjoint((line.by, line.counterparty))
-        )
-        is_alike = (
-            (line.by == trade.seller or line.matching == "matched")
-            and any(  # It came another way.
-                (leg.giver, leg.taker, leg.asset) == (trade.seller, trade.buyer, trade.asset) for leg in found.legs[:1]
-            )
-        )
-        if not is_imported and not is_alike:
-            return None
-        column, present = ("", "") if is_same else self._difference(trade, found)
+        column, was = ("", "") if is_same else self._difference(trade, found)
         is_cut = column in ("quantity", "amount")  # After a partial settlement, the legs hold only the rest.
-        pieces = await _pieces(asked, found) if is_cut or status == CANCELLED else _Pieces()
-        if line.id != trade.id and status == CANCELLED and not any(pieces):
-            return None
-        if is_same or (is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces.found])):
-            if any(pieces):
-                return self._present(row, *await _outcome(asked, found, pieces))
-            return self._present(row, status)
-        cause = f"trade {line.reference} is on the ledger with {present}. Cancel or reverse it, and use a new reference"
-        return self._staging.fail(row, column, cause)
+        may_undo = trade.action or self._options.correct
+        pieces = await _pieces(asked, found) if is_cut or may_undo or status == CANCELLED else _Pieces()
+        if is_cut and (trade.quantity, trade.amount) in _totals([found, *pieces.found]):
+            is_same, column, was = True, "", ""
+        status, changes = await _outcome(asked, found, pieces)
+        days, sides = (found.trade_day, line.settle_day), (delivery.giver, delivery.taker)
+        legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(found.legs) > 1)
+        booked = Trade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)
+        is_own = version is not None and (version > 0 or line.by == trade.seller)
+        return _Booking(found, booked, is_own, is_same, column, was, status, changes, any(pieces))
+
+    def _obstacle(self, trade: Trade, booking: _Booking, live_count: int, *, is_repeated: bool) -> str:
+        """Return why a row may not undo a booking, or ""."""
+        found, options = booking.found, self._options
+        if not self._may_plan:
+            return "It has changed during this import. Run the import again"
+        if live_count > 1:
+            return f"{live_count} instructions have this reference. Cancel the wrong ones with 'instruction cancel'"
+        if booking.has_pieces:
+            return "It has settled in part, or was allocated or novated, so an import cannot correct it"
+        if found.digest != booking.trade.instruct().digest:
+            return "It has further legs or was restated, so an import cannot correct it"
+        if booking.status == PENDING and found.rules_version:
+            return "It is locked, and so irrevocable. Once it has settled, --reverse can undo it"
+        if booking.trade.version + 2 > MAX_VERSION:
+            return "It has been corrected too often. Cancel it, and use a new reference"
+        is_meant = trade.is_cancellation or options.correct or (trade.action == AMEND and not is_repeated)
+        flags = " ".join(
+            ["--correct"] * (not is_meant) + ["--reverse"] * (booking.status == SETTLED and not options.reverse)
+        )
+        if not flags:
+            return ""
+        does = {SETTLED: "It has settled. To undo it by an opposite trade", PENDING: "To cancel it"}
+        instead = "" if trade.is_cancellation else " and enter this row instead"
+        how = f"{does[booking.status]}{instead}" if booking.status in does else "It is cancelled. To enter this row"
+        return f"{'This row is an earlier version. ' * is_repeated}{how}, give {flags}"
+
+    async def _plan(self, row: Row, trade: Trade, booking: _Booking, version: int) -> None:
+        found, booked = booking.found, booking.trade
+        plan = Plan(booked, "reverse" * (booking.status == SETTLED), booking.was * (not trade.is_cancellation))
+        if booking.status == PENDING:
+            everybody = tuple(each.account for each in found.participants)
+            cancellers = tuple(each.account for each in found.participants if not each.wants_to_cancel)
+            if found.line.matching != "matched":
+                cancellers = (found.line.by,)
+            is_held = any(each.holds and each.account in self._own for each in found.participants)
+            plan = Plan(booked, "cancel", plan.was, found.line.id, everybody, cancellers, is_held)
+        for account in (booked.seller, booked.buyer, *plan.participants):
+            await self._market.read_policy(account)
+        self.positions.update(position for position, _ in booked.changes())
+        self._staging.rewrite(row, tuple(trade._replace(reference=booked.reference, version=version)), day=row.day)
+        self._staging.set_plan(row, plan.stored())
+        self._staging.set_status(row, CANCELLING if booking.status == PENDING else booking.status, booking.changes)
 
     def _difference(self, trade: Trade, found: InstructionStatement) -> tuple[str, str]:
         """Return the first column that differs, and its value on the ledger."""
@@ -230,7 +347,19 @@ class Search:
     def _present(self, row: Row, status: str, changes: Changes | None = None) -> None:
         if row.state in (State.NEW, State.SHORT):
             self._staging.mark(row, State.PRESENT)
+            if changes is not None:  # Somebody else may have carried out its plan.
+                self._staging.set_plan(row, None)
         self._staging.set_status(row, status, changes)
+
+
+def _version(trade: Trade, found: InstructionStatement) -> int | None:
+    """Return the version of an instruction that an import has entered, whether or not its references were daily."""
+    line, plain = found.line, plain_reference(found.line.reference)
+    salts = {trade.salt, reference_salt(line.reference), reference_salt(plain), reference_salt(plain, found.trade_day)}
+    for version, salt in product(range(MAX_VERSION + 2), salts):
+        if line.id == object_id(Instruct.code, line.by, version_salt(salt, version)):
+            return version
+    return None
 
 
 class _Pieces(NamedTuple):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
@@ -17,8 +17,10 @@ from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.retired import Horizon
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.market.lookalikes import skeleton, spelling
 from p2pledger.primitives.names import account_named, as_known, asset_text, suggestion
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
@@ -59,6 +61,8 @@ class Market:
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
         self._suggestions: dict[str, str] = {}
         self._cash_markets: list[str] = []
+        self.on_unknown: Callable[[str, str], None] = lambda kind, name: None
+        """Hears of each ``party``, ``instrument`` and ``currency`` that is not found."""
 
     async def load(self) -> None:
         client, after = self.client, b""
@@ -105,6 +109,10 @@ class Market:
         for code in (text, text.partition("@")[0]):
             self._by_code[code].append(line.asset)
 
+    def skeleton(self, name: str) -> str:
+        """Return what the ledger's rules compare when they refuse a name that looks like another."""
+        return spelling(name) if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii() else skeleton(name)
+
     def find_party(self, name: str) -> bytes | None:
         return self._accounts.get(as_known(name, self._accounts))
 
@@ -118,6 +126,7 @@ class Market:
             with suppress(RequestFailed):
                 self._accounts[name] = await self.read_policy(account)
                 return account
+        self.on_unknown("party", name)
         raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, self._accounts)}".strip())
 
     def asset(self, column: str, code: str) -> AssetLine:
@@ -127,11 +136,16 @@ class Market:
         found = self._by_code.get(code, [])
         if len(found) > 1:
             found = [asset for asset in found if asset in self.listed] or found
+        if len(found) != 1:
+            self.on_unknown(column, code)
         if len(found) > 1:
             raise BadCell(column, f"{code} is in several registers. Write {' or '.join(map(asset_text, found))}")
         if not found:
             raise BadCell(column, f"there is no instrument {code}. {self._suggest(code, self._by_code)}".strip())
         return self.assets[found[0]]
+
+    def has_asset(self, code: str) -> bool:
+        return bool(self._by_code.get(code))
 
     def namesakes(self, code: str) -> list[bytes]:
         """Return all assets that a code may mean."""

@@ -1,7 +1,8 @@
 """Reads CSV files and workbooks into the staging area, and notes each cell that cannot be understood.
 
 A table is recognised by its header, not by the name of its file or sheet. Each input is read once, so a file that is
-edited during an import does no harm. A column or sheet that is not known is a problem unless the user ignores it.
+edited during an import does no harm. Whatever can change an amount, a date or an owner is applied, or is a problem
+unless the user ignores it. What only describes is left out, and the report names it.
 """
 
 from __future__ import annotations
@@ -16,34 +17,46 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
-from p2pledger.primitives.text.saved_tables import FURTHEST_HEADER, BadRow, folded, headers, rows_below
+from p2pledger.primitives.text.saved_tables import FURTHEST_HEADER, BadRow, headers, rows_below
 from p2pledger.primitives.text.saved_text import encoding_of, plain_spaces
 from p2pledger.services.importing import workbook
-from p2pledger.services.importing.cells import Cell, Format, Spelling
-from p2pledger.services.importing.columns import TABLES, Column
-from p2pledger.services.importing.report import Problem
+from p2pledger.services.importing.cells import Cell, plain_reference, text_in
+from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
+from p2pledger.services.importing.layout import Layout
+from p2pledger.services.importing.mapping import UNDECIDED, Format
+from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
+from p2pledger.services.importing.table import Rows, TableReader, is_number
+from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
 
 Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 """One path or several: of CSV files, of workbooks, or of folders with such files."""
-_Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell]]]
+_Lines: TypeAlias = Sequence[tuple[int, Sequence[Cell]]]
 
 _SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 """Of the files of a folder. The last three cannot be read, which is better said than passed over."""
-_KNOWN: Final = {table: {folded(column.name) for column in columns} for table, columns in TABLES.items()}
 _NO_HEADER: Final = f"none of its first {FURTHEST_HEADER} rows names the columns of {', '.join(TABLES)}"
+_MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 
 
 def read_rows(files: Files, format: Format | None = None) -> Iterator[tuple[str, dict[str, str]] | Problem]:
-    """Yield each readable row as its table and its cells, and then each problem. No ledger is asked."""
+    """Yield each readable row as its table and its cells, and then each problem. No ledger is asked.
+
+    A trade has ``action`` and ``replaces`` only if it is a correction.
+    """
     with Staging() as staging:
         stage(staging, files, format or Format(), lambda *_: None)
         for table, columns in TABLES.items():
             for row in staging.rows(table, State.NEW):
-                yield table, {column.name: cell for column, cell in zip(columns, row.data, strict=True)}
+                cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
+                if table == "trades":
+                    action, replaces, _ = row.data[len(columns) :]
+                    cells["reference"] = plain_reference(cells["reference"])
+                    further = {"action": action, "replaces": plain_reference(replaces)}
+                    cells |= {name: cell for name, cell in further.items() if cell}
+                yield table, cells
         yield from staging.problems()
 
 
@@ -52,16 +65,6 @@ def stage(staging: Staging, files: Files, format: Format, progress: Progress) ->
     reader = _Reader(staging, format, progress)
     for path in _paths(files):
         reader.read(path)
-    for table, columns in TABLES.items():
-        for row in staging.rows(table):
-            cells: list[str | None] = []
-            for column, cell in zip(columns, row.data, strict=True):
-                try:
-                    cells.append(reader.spellings[row.source].plain(column, cell))
-                except ValueError as error:
-                    staging.problem(row.source, row.line, column.name, str(error))
-                    cells.append(None)
-            staging.rewrite(row, cells, State.UNREADABLE if None in cells else State.NEW)
 
 
 def _paths(files: Files) -> list[Path]:
@@ -86,9 +89,8 @@ def _paths(files: Files) -> list[Path]:
 class _Reader:
     def __init__(self, staging: Staging, format: Format, progress: Progress) -> None:
         self._staging, self._format, self._progress = staging, format, progress
-        self._ignored = {folded(name) for name in format.ignore} - {""}
+        self._ignored = {key_of(name) for name in format.ignore}
         self._count = 0
-        self.spellings: dict[int, Spelling] = {}
 
     def read(self, path: Path) -> None:
         source = self._staging.add_source(str(path))
@@ -105,19 +107,31 @@ class _Reader:
             self._staging.problem(source, error.line if isinstance(error, BadRow) else 0, "", str(error))
 
     def _read_workbook(self, path: Path, whole: int) -> None:
-        is_empty = True
-        for name, rows in workbook.sheets(path):
-            if folded(name) in self._ignored or not (first := list(islice(rows, FURTHEST_HEADER))):
+        staging, format = self._staging, self._format
+        problem_count, has_table = staging.problem_count, False
+        for sheet in workbook.sheets(path, reads_struck=format.hidden == "read"):
+            if key_of(sheet.name) in self._ignored or (sheet.is_hidden and format.hidden == "skip"):
+                why = "ignored" if key_of(sheet.name) in self._ignored else "hidden"
+                staging.sheets.append(Sheet(str(path), sheet.name, left_out=(f"{why} sheet",)))
                 continue
-            is_empty, source = False, self._staging.add_source(str(path), name)
-            at = max(range(len(first)), key=lambda at: _likeness(first[at][1])[0])
-            if _likeness(first[at][1])[1]:
-                self._check_titles(source, first[:at], first[at][1])
-                self._read_table(source, *first[at], chain(first[at + 1 :], rows), is_csv=False)
+            if not (first := list(islice(sheet.rows, FURTHEST_HEADER))):
+                continue
+            source, lines = staging.add_source(str(path), sheet.name), [(line, row) for line, row, _ in first]
+            at, layout = self._header(row for _, row in lines)
+            named = Sheet(str(path), sheet.name)
+            if not layout.table and _is_cover(row for _, row, _ in chain(first, sheet.rows)):
+                staging.sheets.append(Sheet(str(path), sheet.name, left_out=("sheet without a table",)))
+                self._check_cover(source, [(0, [sheet.name]), *lines])
+            elif sheet.is_hidden and not format.hidden:
+                staging.sheets.append(Sheet(str(path), sheet.name, left_out=("hidden sheet",)))
+                staging.problem(source, 0, "", "the sheet is hidden. Give --hidden skip or --hidden read")
+            elif not layout.table:
+                self._refuse(source, named, lines, f"{_NO_HEADER}. Leave the sheet out with --ignore")
             else:
-                self._staging.problem(source, 0, "", f"{_NO_HEADER}. Leave the sheet out with --ignore")
-        if is_empty:
-            self._staging.problem(whole, 0, "", "the workbook is empty")
+                has_table, rows = True, chain(first[at + 1 :], sheet.rows)
+                self._read_table(source, named, lines[: at + 1], layout, rows, sheet.hidden_columns)
+        if not has_table and staging.problem_count == problem_count:
+            staging.problem(whole, 0, "", "the workbook has no table to read")
 
     def _read_csv(self, path: Path, source: int, beginning: bytes) -> None:
         try:
@@ -134,78 +148,83 @@ class _Reader:
         first = list(islice(lines, FURTHEST_HEADER))
         if not first:
             raise ValueError("the file is empty")
-        line, separator, names = max(headers(first), key=lambda header: _likeness(header[2])[0])
-        if not _likeness(names)[1]:
-            raise ValueError(_NO_HEADER)
-        titles = (
-            (at, [cell.strip() for cell in row]) for at, each, row in headers(first[: line - 1]) if each == separator
-        )
-        self._check_titles(source, titles, names)
-        rows = ((at, [cell.strip() for cell in row]) for at, row in rows_below(chain(first, lines), line, separator))
-        self._read_table(source, line, [name.strip() for name in names], rows, is_csv=True)
+        found = [(line, separator, [cell.strip() for cell in row]) for line, separator, row in headers(first)]
+        at, layout = self._header(row for _, _, row in found)
+        header, separator, _ = found[at]
+        if not layout.table:
+            return self._refuse(source, Sheet(str(path)), [(line, row) for line, _, row in found], _NO_HEADER)
+        above = [(line, row) for line, each, row in found if each == separator and line <= header]
+        below = rows_below(chain(first, lines), header, separator)
+        rows = ((line, [cell.strip() for cell in row], "") for line, row in below)
+        return self._read_table(source, Sheet(str(path)), above, layout, rows)
 
-    def _check_titles(self, source: int, titles: _Rows, names: Sequence[Cell]) -> None:
+    def _header(self, rows: Iterable[Sequence[Cell]]) -> tuple[int, Layout]:
+        """Return the row that names the most columns, and its layout."""
+        best = 0, Layout((), self._format)
+        for at, row in enumerate(rows):
+            if 1 < len(row) <= _MAX_HEADER_CELLS and len((layout := Layout(row, self._format)).places) > len(
+                best[1].places
+            ):
+                best = at, layout
+        return best
+
+    def _refuse(self, source: int, sheet: Sheet, lines: _Lines, cause: str) -> None:
+        """Note a table that is not recognised. Its widest row of words goes into the draft of a mapping."""
+        worded = ([text for cell in row if (text := text_in(cell)) and not text[0].isdecimal()] for _, row in lines)
+        names = max(worded, key=len, default=[])[:_MAX_HEADER_CELLS]
+        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, columns=dict.fromkeys(names, UNDECIDED)))
+        self._staging.problem(source, 0, "", cause)
+
+    def _check_cover(self, source: int, lines: _Lines) -> None:
+        for line, row in lines:
+            text = " ".join(map(text_in, row))
+            if found := CANCELLATIONS.search(text) or (None if self._format.scale else SCALED.search(text)):
+                cause = f"it says {found[0]!r}, which may concern the other sheets. Leave it out with --ignore"
+                self._staging.problem(source, line, "", cause)
+
+    def _read_table(
+        self, source: int, sheet: Sheet, top: _Lines, layout: Layout, rows: Rows, hidden: Iterable[range] = ()
+    ) -> None:
+        """``top``: the titles, and then the header. ``hidden``: the positions of hidden columns."""
+        *titles, (header, _) = top
+        self._check_titles(source, titles, layout)
+        for column, cause in layout.problems():
+            self._staging.problem(source, header, column, cause)
+        table = TableReader(self._staging, source, layout, self._format, is_csv=not sheet.sheet)
+        if not layout.missing:
+            texts = [(0, sheet.sheet), *((line, " ".join(map(text_in, row)).strip()) for line, row in titles)]
+            table.read(texts, header, rows, self._on_page)
+        names = tuple(name for span in hidden for name in layout.names[span.start : span.stop] if name)
+        found = layout.table, header, table.count, layout.meanings(), names, tuple(layout.missing), table.totals
+        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, tuple(table.left_out)))
+
+    def _on_page(self) -> None:
+        self._count += PAGE
+        self._progress("reading", self._count, 0)
+
+    def _check_titles(self, source: int, titles: _Lines, layout: Layout) -> None:
         """Rows above the header are left out, so none may be a table's header or a row of this table."""
-        plain, table = _folded(names), _likeness(names)[1]
-        required = {folded(column.name): column for column in TABLES[table] if column.is_required}
+        required = {
+            at: column for name, at in layout.places.items() if (column := COLUMNS[layout.table][name]).is_required
+        }
         for line, row in titles:
-            cells = dict(zip(plain, row, strict=False))
-            if _is_header(row):
+            if (other := Layout(row[:_MAX_HEADER_CELLS], self._format)).table and not other.missing:
                 self._staging.problem(source, line, "", "a second table begins below. Give each its own file or sheet")
-            elif all(_could_be(column, cells.get(key, "")) for key, column in required.items()):
-                self._staging.problem(source, line, "", f"it looks like a row of {table}, but is above the header")
-
-    def _read_table(self, source: int, header: int, names: Sequence[Cell], rows: _Rows, *, is_csv: bool) -> None:
-        table, plain = _likeness(names)[1], _folded(names)
-        columns = TABLES[table]
-        places = [plain.index(key) if (key := folded(column.name)) in plain else None for column in columns]
-        places = [None if at is None or plain[at] in self._ignored else at for at in places]
-        for at, name in enumerate(names):
-            if name and plain[at] not in self._ignored and at not in places:
-                shown = (name if isinstance(name, str) else name[1])[:60]
-                known = suggestion(shown, [column.name for column in columns])
-                cause = f"{table} have no such column; leave it out with --ignore. {known}"
-                self._staging.problem(
-                    source, header, shown, "it is there twice" if plain[at] in _KNOWN[table] else cause
-                )
-        missing = [column for column, at in zip(columns, places, strict=True) if at is None and column.is_required]
-        for column in missing:
-            self._staging.problem(source, header, column.name, f"{table} need this column")
-        if missing:
-            return
-        spelling = self.spellings[source] = Spelling(self._format)
-        width = 1 + max(at for at in places if at is not None)
-        for line, row in rows:
-            if stray := [at for at, cell in enumerate(row) if cell and not (at < len(names) and names[at])]:
-                cause = f"cell {stray[0] + 1} has no name in the header"
-                self._staging.problem(source, line, "", cause + ". Is a comma not in quotes?" * is_csv)
-            elif is_csv and len(row) < width:
-                self._staging.problem(source, line, "", f"the row ends after cell {len(row)} of {width}")
-            else:
-                cells = ["" if at is None or at >= len(row) else row[at] for at in places]
-                for column, cell in zip(columns, cells, strict=True):
-                    spelling.observe(column, cell)
-                self._staging.add(table, source, line, cells)
-            self._count += 1
-            if not self._count % PAGE:
-                self._progress("reading", self._count, 0)
+            elif not layout.missing and all(
+                at < len(row) and _could_be(each, row[at]) for at, each in required.items()
+            ):
+                cause = f"it looks like a row of {layout.table}, but is above the header"
+                self._staging.problem(source, line, "", cause)
 
 
-def _folded(names: Sequence[Cell]) -> list[str]:
-    return [folded(name) if isinstance(name, str) else "" for name in names]
-
-
-def _likeness(names: Sequence[Cell]) -> tuple[int, str]:
-    """Return how well a row fits the header of a table, and that table; "" unless it has two of its columns."""
-    plain = set(_folded(names))
-    table = max(TABLES, key=lambda table: (len(plain & _KNOWN[table]), -len(_KNOWN[table])))
-    shared = len(plain & _KNOWN[table])
-    return shared, table if shared > 1 else ""
-
-
-def _is_header(row: Sequence[Cell]) -> bool:
-    plain = set(_folded(row))
-    return any(all(folded(each.name) in plain for each in columns if each.is_required) for columns in TABLES.values())
+def _is_cover(rows: Iterable[Sequence[Cell]]) -> bool:
+    """Whether a sheet has only sentences and labels with their values, of which at most one is a number."""
+    number_count = 0
+    for row in rows:
+        number_count += any(map(is_number, row))
+        if number_count > 1 or sum(map(bool, row)) > 2:
+            return False
+    return True
 
 
 def _could_be(column: Column, cell: Cell) -> bool:

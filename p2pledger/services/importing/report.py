@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import field
 from decimal import Decimal
 from typing import Final
 
@@ -11,7 +12,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.display import visible
 
 MAX_LISTED: Final = 1_000
-"""Problems and drafts that a report lists."""
+"""Problems, drafts and corrections that a report lists."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,41 @@ class Break:
 
 
 @dataclass(frozen=True, slots=True)
+class Sheet:
+    """How a sheet or a CSV file was read. ``table`` is empty if it has none, or if it was left out.
+
+    ``columns`` maps each header to its column, or to ``describes``, ``charge``, ``ignore`` or, if it is not known,
+    ``?``. ``totals`` has the trades' amounts by currency, without cancellations; or the holdings by instrument.
+    ``left_out`` names the lines that are no rows of the table, or says why the whole sheet is none.
+    """
+
+    file: str
+    sheet: str = ""
+    table: str = ""
+    header_row: int = 0
+    rows: int = 0
+    columns: Mapping[str, str] = field(default_factory=dict)
+    hidden_columns: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    totals: Mapping[str, Decimal] = field(default_factory=dict)
+    left_out: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Correction:
+    """What a row does to a trade on the ledger.
+
+    ``steps`` are ``cancel`` or ``reverse``, and ``rebook``. ``was`` is the first term that changes, with its former
+    value. ``state`` is ``done``; ``planned`` if nothing was sent; or ``drafted``, ``waiting`` or ``failed``.
+    """
+
+    reference: str
+    steps: tuple[str, ...]
+    was: str
+    state: str
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """What an import found and did. If ``is_valid`` is false, the files have bad rows and nothing was sent.
 
@@ -65,6 +101,8 @@ class Report:
     ``pending``, ``cancelled`` and, if there are any of which only the identifier is left, ``retired``.
     ``drafts`` has up to 1,000 identifiers of open drafts, each with who has yet to sign.
     ``reconciled`` counts the holdings that were compared, and ``unreadable`` those that a closed network hides.
+    ``sheets`` says what was read, and ``corrections`` lists up to 1,000. ``unknown`` has the names and words that were
+    not understood, by the table of a mapping's ``values`` that can translate them.
     """
 
     is_valid: bool
@@ -77,6 +115,9 @@ class Report:
     reconciled: int = 0
     unreadable: int = 0
     breaks: tuple[Break, ...] = ()
+    sheets: tuple[Sheet, ...] = ()
+    corrections: tuple[Correction, ...] = ()
+    unknown: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @property
     def ok(self) -> bool:

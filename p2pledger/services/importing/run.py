@@ -21,10 +21,10 @@ from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.arguments import same_arguments
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
-from p2pledger.services.importing.cells import Format
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.holdings import Holdings
-from p2pledger.services.importing.instructions import CANCELLED, PENDING, SETTLED
+from p2pledger.services.importing.instructions import CANCELLED, CANCELLING, PENDING, SETTLED, Options
+from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market, Position
 from p2pledger.services.importing.reading import Files, stage
 from p2pledger.services.importing.report import MAX_LISTED, Break, Counts, Problem, Report
@@ -50,6 +50,8 @@ async def import_market(
     timeout_s: float = 60.0,
     progress: Progress = lambda stage, done, total: None,
     on_problem: Callable[[Problem], None] = lambda problem: None,
+    correct: bool = False,
+    reverse: bool = False,
 ) -> Report:
     """Import files into the network of a cluster's or an institution's ``directory``, with the keys there.
 
@@ -57,7 +59,12 @@ async def import_market(
     ``on_problem`` gets every problem, however many there are. ``progress`` may be called from another thread.
     ``timeout_s`` is for each 1,024 rows. After any error or cancellation, calling it again continues the import.
     It waits for other imports with the same directory.
+
+    With ``correct``, a row that differs from its trade on the ledger cancels and rebooks that trade. With ``reverse``,
+    a correction may also undo a settled trade, by an opposite one.
     """
+    format = format or Format()
+    options = Options(format.references == "daily", correct, reverse)
     async with exclusive(Path(directory), progress):
         remote = Remote(Path(directory))
         with Staging() as staging:
@@ -66,14 +73,15 @@ async def import_market(
                 trio.from_thread.check_cancelled()
                 progress(stage, done, total)
 
-            await trio.to_thread.run_sync(stage, staging, files, format or Format(), reading)
+            await trio.to_thread.run_sync(stage, staging, files, format, reading)
             try:
                 async with remote.connect(node=node) as client:
                     client.remembered = 4 * PAGE  # No outcome is asked for after its page.
                     market = Market(remote, client)
+                    market.on_unknown = staging.note_unknown
                     await market.load()
                     sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
-                    report = await _Run(market, staging, sender, progress).run()
+                    report = await _Run(market, staging, sender, progress, options).run()
             except (TimedOut, ConnectionLost) as error:
                 error.hint = "Run the same import again: it continues, and enters no row twice"
                 raise
@@ -105,10 +113,10 @@ def import_market_sync(files: Files, directory: str | Path, **options: Any) -> R
 
 
 class _Run:
-    def __init__(self, market: Market, staging: Staging, sender: Sender, progress: Progress) -> None:
+    def __init__(self, market: Market, staging: Staging, sender: Sender, progress: Progress, options: Options) -> None:
         self._market, self._staging, self._sender, self._progress = market, staging, sender, progress
         self._standing, self._holdings = Standing(market, staging), Holdings(market, staging)
-        self._trades = Trades(market, staging, progress)
+        self._trades = Trades(market, staging, progress, options)
         self._accounts: set[bytes] = set()
 
     async def run(self) -> Report:
@@ -125,7 +133,7 @@ class _Run:
         opening = Counter({place: sum(units) for place, units in held.items()})
         opening.subtract(await trades.moved())
         await holdings.check_empty(opening)
-        await trades.check_dates()
+        await trades.check_new(self._sender.has_draft)
         if not self._staging.problem_count:  # Otherwise every trade that depends on a bad row would be named too.
             free = Counter({place: units for place, (units, _) in held.items()})
             free.update(holdings.stated(State.NEW))
@@ -143,6 +151,7 @@ class _Run:
         held = await self._market.holdings(self._accounts)
         for _ in range(_ATTEMPTS):
             await read_trades()
+            self._accounts.update(account for account, _ in self._trades.search.positions)
             before, held = held, await self._market.holdings(self._accounts)
             if held == before:
                 break
@@ -159,7 +168,10 @@ class _Run:
         held = await self._steady(self._trades.refresh)
         moved, entered = await self._trades.moved(), self._holdings.stated(*_ON_LEDGER)
         stated = self._holdings.stated(*_STATED).keys()
-        holders, places = {account for account, _ in stated}, stated | self._trades.positions
+        holders, places = (
+            {account for account, _ in stated},
+            stated | self._trades.positions | self._trades.search.positions,
+        )
         assets = {asset for _, asset in places}
 
         def starts_from_files(place: Position) -> bool:
@@ -185,8 +197,15 @@ class _Run:
         for table in TABLES:
             rows = staging.counts(table)
             new, failed = rows[State.NEW] + rows[State.ENTERED], rows[State.FAILED] + rows[State.UNREADABLE]
-            tables[table] = Counts(new, rows[State.PRESENT], rows[State.DRAFTED], rows[State.WAITING], failed)
+            present = rows[State.PRESENT] + rows[State.SUPERSEDED]
+            tables[table] = Counts(new, present, rows[State.DRAFTED], rows[State.WAITING], failed)
         trades = dict.fromkeys((SETTLED, PENDING, CANCELLED), 0) | staging.statuses()
+        trades[PENDING] += trades.pop(CANCELLING, 0)
         problems = tuple(islice(staging.problems(), MAX_LISTED))
         sender = self._sender
-        return Report(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts)
+        return Report(
+            *(is_valid, sender.is_dry_run, tables, trades, problems, staging.problem_count, sender.drafts),
+            sheets=tuple(staging.sheets),
+            corrections=self._trades.corrections.listed(is_sent=not sender.is_dry_run),
+            unknown={kind: tuple(values) for kind, values in staging.unknown.items()},
+        )

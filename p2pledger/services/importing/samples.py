@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import csv
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from random import Random
@@ -14,6 +13,7 @@ from typing import Final
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.parties import lei_is_valid
 from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.text.csv_writer import csv_lines
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.workbook import require_openpyxl
 
@@ -50,7 +50,7 @@ _SECURITIES: Final = (
 _MONEY: Final = "CNY@ICBC"
 _UNITS: Final = 50_000
 _FEN: Final = 2_000_000_000
-_FORMATS: Final = {"text": "@", "code": "@", "number": "General", "date": "yyyy-mm-dd"}
+_FORMATS: Final = {"number": "General", "date": "yyyy-mm-dd"}
 
 
 def write_template(path: str | Path) -> None:
@@ -112,10 +112,9 @@ def _write(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]) -> None
         return
     path.mkdir(parents=True, exist_ok=True)
     for table, rows in tables.items():
-        with (path / f"{table}.csv").open("x", encoding="utf-8-sig", newline="") as file:  # Excel needs the mark.
-            writer = csv.writer(file, lineterminator="\n")
-            writer.writerow(column.name for column in TABLES[table])
-            writer.writerows(rows)
+        with (path / f"{table}.csv").open("x", encoding="utf-8", newline="") as file:
+            cells = ([str(cell) if isinstance(cell, date) else cell for cell in row] for row in rows)
+            file.writelines(csv_lines([column.name for column in TABLES[table]], cells))
 
 
 def _write_workbook(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]) -> None:
@@ -130,7 +129,8 @@ def _write_workbook(path: Path, tables: Mapping[str, Iterable[Sequence[object]]]
             sheet.freeze_panes = "A2"
             for number, column in enumerate(TABLES[table], start=1):
                 dimension = sheet.column_dimensions[get_column_letter(number)]
-                dimension.width, dimension.number_format = 28 if column.kind == "text" else 22, _FORMATS[column.kind]
+                dimension.width = 28 if column.kind == "text" else 22
+                dimension.number_format = _FORMATS.get(column.kind, "@")
             sheet.append([column.name for column in TABLES[table]])
             for row in rows:
                 sheet.append([None if cell == "" else cell for cell in row])

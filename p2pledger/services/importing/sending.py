@@ -178,11 +178,24 @@ class Sender:
 
     async def withdraw_superseded(self) -> None:
         """Decline the drafts of trades that have reached the ledger in another way: they would enter twice."""
-        for salt, lines in self._posted.items():
+        for salt in list(self._posted):
             if (row := self._staging.find("trades", salt)) and row.state == State.PRESENT:
-                for line in lines:
-                    with suppress(Refused):  # The draft itself was completed meanwhile.
-                        await self._withdraw(Job(row, salt, (), ()), line)
+                with suppress(Refused):  # The draft itself was completed meanwhile.
+                    await self.withdraw(row, salt)
+
+    @property
+    def has_drafts(self) -> bool:
+        """Whether earlier runs have left drafts that no row has taken up yet."""
+        return bool(self._posted)
+
+    def has_draft(self, salt: bytes) -> bool:
+        """Whether an earlier run has posted a draft for a row, which is open or was declined."""
+        return salt in self._posted
+
+    async def withdraw(self, row: Row, salt: bytes) -> None:
+        """Decline the open drafts of a row. Raises ``Refused`` if that is too late."""
+        for line in self._posted.pop(salt, ()):
+            await self._withdraw(Job(row, salt, (), ()), line)
 
     async def _withdraw(self, job: Job, line: DraftLine) -> None:
         """Decline a row's outdated draft, so that nobody can complete both. Raises ``Refused`` if that is too late."""

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import trio
 
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.services.importing.report import Problem
+from p2pledger.services.importing.report import MAX_LISTED, Problem, Sheet
 
 Progress: TypeAlias = Callable[[str, int, int], None]
 """Called with a stage, the rows done and all rows (0 if not known yet)."""
@@ -30,6 +30,9 @@ CREATE INDEX pages ON rows (tab, day);
 CREATE TABLE keys (tab TEXT, key BLOB, id INTEGER, PRIMARY KEY (tab, key)) WITHOUT ROWID;
 CREATE TABLE problems (source INTEGER, line INTEGER, col TEXT, cause TEXT);
 CREATE TABLE results (id INTEGER PRIMARY KEY, status TEXT, changes);
+CREATE TABLE spool (id INTEGER PRIMARY KEY, data);
+CREATE TABLE namesakes (id INTEGER, instruction BLOB, PRIMARY KEY (id, instruction)) WITHOUT ROWID;
+CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
 """
 
 
@@ -53,6 +56,8 @@ class State(IntEnum):
     FAILED = 6
     SHORT = 7
     """A new trade that lacks units so far. Another one may still bring them."""
+    SUPERSEDED = 8
+    """A trade that a later row cancels or amends."""
 
 
 class Row(NamedTuple):
@@ -74,6 +79,8 @@ class Staging:
         self._sql.executescript(_SCHEMA)
         self._sources: list[tuple[str, str]] = []
         self.problem_count = 0
+        self.sheets: list[Sheet] = []
+        self.unknown: dict[str, dict[str, None]] = {}
 
     def __enter__(self) -> Staging:
         return self
@@ -92,10 +99,36 @@ class Staging:
         values = (table, source, line, State.NEW, marshal.dumps(data))
         self._sql.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, 0, ?)", values)
 
+    def add_all(self, table: str, source: int, rows: Iterable[tuple[int, State, Any]]) -> None:
+        """Add rows, each with its line and its state."""
+        values = [(table, source, line, int(state), marshal.dumps(data)) for line, state, data in rows]
+        self._sql.executemany("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, 0, ?)", values)
+
+    def add_checked(self, table: str, beside: Row, data: Any, day: int) -> Row:
+        """Add a row that follows from another one, at the same place in the files."""
+        values = (table, beside.source, beside.line, State.NEW, day, marshal.dumps(data))
+        added = self._sql.execute("INSERT INTO rows VALUES (NULL, ?, ?, ?, ?, ?, ?)", values).lastrowid
+        return beside._replace(id=added or 0, day=day, data=data)
+
+    def spooled(self, pages: Iterable[Any]) -> Iterator[Any]:
+        """Store all pages, and return an iterator over them. The next call discards them."""
+        self._sql.execute("DELETE FROM spool")
+        for page in pages:
+            self._sql.execute("INSERT INTO spool VALUES (NULL, ?)", (marshal.dumps(page),))
+        return (marshal.loads(data) for (data,) in self._sql.execute("SELECT data FROM spool ORDER BY id"))
+
+    def note_unknown(self, kind: str, value: str) -> None:
+        """Note a name or a word for the draft of a mapping."""
+        if len(values := self.unknown.setdefault(kind, {})) < MAX_LISTED:
+            values[value] = None
+
     def rewrite(self, row: Row, data: Any, state: State = State.NEW, day: int = 0) -> None:
         """Replace a row's data. ``day`` orders the pages."""
         values = (marshal.dumps(data), state, day, row.id)
         self._sql.execute("UPDATE rows SET data = ?, state = ?, day = ? WHERE id = ?", values)
+
+    def set_data(self, row: Row, data: Any) -> None:
+        self._sql.execute("UPDATE rows SET data = ? WHERE id = ?", (marshal.dumps(data), row.id))
 
     def mark(self, row: Row, state: State) -> None:
         self._sql.execute("UPDATE rows SET state = ? WHERE id = ?", (state, row.id))
@@ -139,6 +172,11 @@ class Staging:
             elsewhere = "" if first.source == row.source else f" of {' '.join(self._sources[first.source]).strip()}"
             raise BadCell(column.rpartition(" ")[2], f"row {first.line}{elsewhere} has the same {column}")
 
+    def supersede(self, table: str, key: bytes, earlier: Row, row: Row) -> None:
+        """Pass a key on to a later row."""
+        self.mark(earlier, State.SUPERSEDED)
+        self._sql.execute("UPDATE keys SET id = ? WHERE tab = ? AND key = ?", (row.id, table, key))
+
     def find(self, table: str, key: bytes) -> Row | None:
         query = f"SELECT {_ROW} FROM rows WHERE id = (SELECT id FROM keys WHERE tab = ? AND key = ?)"
         return next(map(_row, self._sql.execute(query, (table, key))), None)
@@ -160,6 +198,37 @@ class Staging:
         while found := self._sql.execute(query, (*statuses, after)).fetchall():
             yield [(_row(each), each[-2], marshal.loads(each[-1])) for each in found]
             after = found[-1][0]
+
+    def note_namesake(self, row: Row, instruction: bytes) -> None:
+        """Note an instruction that has a row's reference, but is not simply that row."""
+        self._sql.execute("INSERT OR IGNORE INTO namesakes VALUES (?, ?)", (row.id, instruction))
+
+    def namesakes(self, row: Row) -> list[bytes]:
+        return [each for (each,) in self._sql.execute("SELECT instruction FROM namesakes WHERE id = ?", (row.id,))]
+
+    def with_namesakes(self) -> Iterator[Row]:
+        query, after = f"SELECT {_ROW} FROM rows WHERE id = (SELECT min(id) FROM namesakes WHERE id > ?)", 0
+        while found := self._sql.execute(query, (after,)).fetchone():
+            yield _row(found)
+            after = found[0]
+
+    def set_plan(self, row: Row, plan: Any) -> None:
+        """Note how a row corrects a trade on the ledger; None if it does not."""
+        if plan is None:
+            self._sql.execute("DELETE FROM plans WHERE id = ?", (row.id,))
+        else:
+            self._sql.execute("INSERT OR REPLACE INTO plans VALUES (?, ?)", (row.id, marshal.dumps(plan)))
+
+    def has_plan(self, row: Row) -> bool:
+        return self._sql.execute("SELECT 1 FROM plans WHERE id = ?", (row.id,)).fetchone() is not None
+
+    def plans(self) -> Iterator[list[tuple[Row, Any]]]:
+        """Yield pages of the rows that have a plan, the last row first."""
+        query = f"SELECT {_ROW}, plan FROM plans JOIN rows USING (id) WHERE id < ? ORDER BY id DESC LIMIT {PAGE}"
+        before = 2**62
+        while found := self._sql.execute(query, (before,)).fetchall():
+            yield [(_row(each), marshal.loads(each[-1])) for each in found]
+            before = found[-1][0]
 
     def problem(self, source: int, line: int, column: str, cause: str) -> None:
         self.problem_count += 1

@@ -17,7 +17,7 @@ from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORI
 from p2pledger.primitives.chain.transactions import Define, Open
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instruments import currency_is_valid
-from p2pledger.primitives.market.lookalikes import name_is_clean, skeleton
+from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, country_is_valid, lei_is_valid
 from p2pledger.primitives.names import AssetKind, account_opened, as_known, asset_id, isin_is_valid, suggestion
 from p2pledger.primitives.policies import Policy
@@ -38,7 +38,7 @@ def _require_same(column: str, given: object, present: object) -> None:
 class Standing:
     def __init__(self, market: Market, staging: Staging) -> None:
         self._market, self._staging = market, staging
-        self._skeletons = {skeleton(line.name): line.name for line in market.parties.values()}
+        self._skeletons = {market.skeleton(line.name): line.name for line in market.parties.values()}
         self._leis = {line.lei: line.name for line in market.parties.values() if line.lei}
         self._keys: list[KeyFile] = []
         self._openings: list[Job] = []
@@ -58,7 +58,7 @@ class Standing:
         name, role_names, country, lei, sponsor_name, public_key = row.data
         if not name_is_clean(name):
             raise BadCell("name", "a name needs a letter or a digit, and only printable characters of Unicode 3.2")
-        self._staging.claim("parties", skeleton(name).encode(), row, "name")
+        self._staging.claim("parties", market.skeleton(name).encode(), row, "name")
         roles = _roles(role_names)
         if not country_is_valid(country):
             raise BadCell("country", f"{country!r} is no code of two letters (ISO 3166), such as CN")
@@ -76,7 +76,7 @@ class Standing:
                 raise BadCell("public_key", f"{name} is on the ledger with another key")
             market.listed.add(account)
             return self._staging.mark(row, State.PRESENT)
-        if other := self._skeletons.get(skeleton(name)):
+        if other := self._skeletons.get(market.skeleton(name)):
             raise BadCell("name", f"it looks like {other}, which is on the ledger")
         if not lei and roles != [Role.INVESTOR]:
             raise BadCell("lei", "it is empty, and only an investor needs none")
@@ -84,7 +84,10 @@ class Standing:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
         sponsor = await self._sponsor(sponsor_name, roles)
         key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
-        policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), salt_of("party", skeleton(name))
+        policy, salt = (
+            Policy.of(key.public_key if key else bytes.fromhex(public_key)),
+            salt_of("party", market.skeleton(name)),
+        )
         opener = market.own[0]
         account = account_opened(opener, salt, policy.values())
         numbers = tuple(sorted(RoleNumber[role.name] for role in roles))

@@ -6,7 +6,7 @@ A trade with a calendar is left to its market, which has settlement times and ma
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 import trio
 
@@ -15,31 +15,28 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expiry_ms, settlement_day
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.instructions import Affirm, Settle
+from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.names import AssetKind, asset_text, suggestion
 from p2pledger.primitives.reasons import Reason, sentence_of
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
-from p2pledger.services.importing.instructions import (
-    CANCELLED,
-    PENDING,
-    RETIRED,
-    SETTLED,
-    Search,
-    Trade,
-    reference_salt,
-)
+from p2pledger.services.importing.booking import REPLACE, Trade
+from p2pledger.services.importing.cells import plain_reference
+from p2pledger.services.importing.corrections import Corrections
+from p2pledger.services.importing.instructions import CANCELLED, PENDING, RETIRED, SETTLED, Options, Search
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Progress, Row, Staging, State
+from p2pledger.services.importing.vocabulary import AMEND, CANCEL, VOID
 
 
 class Trades:
     """After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date."""
 
-    def __init__(self, market: Market, staging: Staging, progress: Progress) -> None:
+    def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options) -> None:
         self._market, self._staging, self._progress = market, staging, progress
         self._today = market.now_ms // DAY_MS
-        self.search = Search(market, staging, progress)
+        self._options = options
+        self.search, self.corrections = Search(market, staging, progress, options), Corrections(market, staging)
         self.positions: set[Position] = set()
         """The holdings that the trades change."""
 
@@ -47,10 +44,24 @@ class Trades:
         await self._staging.check("trades", self._check)
 
     async def _check(self, row: Row) -> None:
+        if isinstance(row.data, tuple):  # ``_replace`` has added it.
+            return
         market = self._market
-        reference, traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data
-        salt = reference_salt(reference)
-        self._staging.claim("trades", salt, row, "reference")
+        written, traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[:10]
+        (action, replaces, translated), trade_day = row.data[10:], day_of_text(traded)
+        if replaces and action in (CANCEL, VOID):  # The cancellation has a reference of its own.
+            written, replaces = replaces, ""
+        salt, earlier = self._options.salt(written, trade_day), None
+        if replaces and self._options.salt(replaces, trade_day) == salt:
+            action, replaces = AMEND, ""
+        try:
+            self._staging.claim("trades", salt, row, "reference")
+        except BadCell:
+            earlier = self._earlier(salt, action)
+            if earlier is None:
+                raise
+        if translated and market.has_asset(translated):
+            raise BadCell("currency", f"{translated} may mean {currency}, or the asset {translated}. Add its register")
         sides = await market.account("seller", seller), await market.account("buyer", buyer)
         if sides[0] == sides[1]:
             raise BadCell("buyer", "it is also the seller")
@@ -61,26 +72,96 @@ class Trades:
         if calendar not in market.calendars:
             known = suggestion(calendar, list(filter(None, market.calendars)))
             raise BadCell("calendar", f"there is no calendar {calendar!r}. {known}".strip())
-        trade = Trade(salt, reference, day_of_text(traded), day_of_text(settles), *sides, *legs, calendar)
+        reference = plain_reference(written)
+        needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
+        action, written = CANCEL if action == VOID else action, written * (written != reference)
+        days = trade_day, day_of_text(settles)
+        trade = Trade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written)
         if not trade.quantity:
             raise BadCell("quantity", "it is 0")
         if trade.settle_day < trade.trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
         self.positions.update(position for position, _ in trade.changes())
+        if earlier is not None:
+            trade = self._supersede(earlier, row, trade)
+        if replaces:
+            self._replace(row, trade, replaces)
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
-    async def check_dates(self) -> None:
-        """Refuse the new trades that the ledger would refuse today. Those that it has may be of any age."""
-        await self._staging.check("trades", self._check_dates)
+    def _earlier(self, salt: bytes, action: str) -> Row | None:
+        """Return the row with the same reference, if this one may follow it: one of the two must be a correction."""
+        earlier = self._staging.find("trades", salt)
+        assert earlier is not None
+        if earlier.state == State.FAILED:
+            if action:
+                raise BadCell("reference", "")
+            return None
+        return earlier if action or Trade(*earlier.data).is_cancellation else None
 
-    async def _check_dates(self, row: Row) -> None:
-        market, trade = self._market, Trade(*row.data)
+    def _supersede(self, earlier: Row, row: Row, trade: Trade) -> Trade:
+        """Of the rows with one reference, the last says what the ledger is to have. Return its trade."""
+        before = Trade(*earlier.data)
+        if trade.action == CANCEL and before.action != REPLACE and before.terms != trade.terms:
+            raise BadCell("reference", f"it cancels row {earlier.line}, but with other terms")
+        if not trade.action and (before.action == REPLACE or before.terms == trade.terms):
+            raise BadCell("reference", f"row {earlier.line} cancels this trade. Put a trade before its cancellation")
+        self._staging.supersede("trades", trade.salt, earlier, row)
+        # The ledger may have any of the versions before, so a cancellation cannot insist on its own terms.
+        action = REPLACE if trade.is_cancellation and before.action == AMEND else trade.action or AMEND
+        return trade._replace(action=action, needs_original=before.needs_original)
+
+    def _replace(self, row: Row, trade: Trade, written: str) -> None:
+        """Add a row that cancels the reference which a trade replaces, unless the files have one."""
+        salt, reference = self._options.salt(written, trade.trade_day), plain_reference(written)
+        earlier = self._staging.find("trades", salt)
+        if earlier is not None and earlier.state == State.FAILED:
+            raise BadCell("replaces", "")
+        if earlier is not None and Trade(*earlier.data).is_cancellation:
+            return
+        needs_original = earlier is None or Trade(*earlier.data).needs_original
+        undo = trade._replace(salt=salt, reference=reference, action=REPLACE, needs_original=needs_original)
+        added = self._staging.add_checked("trades", row, tuple(undo._replace(written=written)), trade.settle_day)
+        if earlier is None:
+            self._staging.claim("trades", salt, added, "replaces")
+        else:
+            self._staging.supersede("trades", salt, earlier, added)
+
+    async def check_new(self, has_draft: Callable[[bytes], bool]) -> None:
+        """Refuse the new trades that the ledger would refuse today. Those that it has may be of any age.
+
+        Also refuse the corrections of trades that it does not have, and that no draft is to enter.
+        """
+        staging = self._staging
+
+        async def check(row: Row) -> None:
+            trade = Trade(*row.data)
+            is_absent = bool(trade.action) and not staging.has_plan(row)
+            if is_absent and trade.needs_original and not has_draft(trade.salt):
+                day = f" of {day_text(trade.trade_day)}" * self._options.is_daily
+                what = f"the ledger has no trade {trade.reference}{day} to {trade.action}"
+                raise BadCell("replaces" if trade.action == REPLACE else "reference", what)
+            if not trade.is_cancellation:
+                self._check_dates(trade)
+            elif is_absent:
+                staging.mark(row, State.PRESENT)
+
+        await staging.check("trades", check)
+        for row, plan in self.corrections.plans(State.NEW):
+            try:
+                if plan.step == "reverse":
+                    self._check_dates(plan.reversal(), is_new=False)
+            except BadCell as bad:
+                why = bad.cause.partition(". ")[0]
+                staging.fail(row, bad.column, f"trade {plan.booked.reference} is too old to reverse: {why}")
+
+    def _check_dates(self, trade: Trade, *, is_new: bool = True) -> None:
+        market = self._market
         calendar = market.calendars[trade.calendar]
         day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
         if trade.trade_day < market.horizon_day:
             first = day_text(market.horizon_day)
             raise BadCell("trade_date", f"the ledger cannot tell whether it had a trade from before {first}")
-        if trade.settle_day <= self.search.blind_day:
+        if is_new and trade.settle_day <= self.search.blind_day:
             raise BadCell(
                 "settlement_date", "trades of that day have retired; it takes an index to rule out a duplicate"
             )
@@ -104,6 +185,7 @@ class Trades:
         Trades that wait for others count with what they bring, and are not checked themselves.
         """
         market, staging, left = self._market, self._staging, Counter(free)
+        self.corrections.check_funds(left)
         for page in self._pending():
             for row in page:
                 left.update({place: max(0, units) for place, units in Trade(*row.data).changes()})
@@ -138,7 +220,7 @@ class Trades:
             staging.fail(row, column, f"{cause} {market.amount(asset, left[account, asset])}")
 
     def _is_due(self, trade: Trade) -> bool:
-        return not trade.calendar and trade.settle_day <= self._today
+        return not trade.calendar and trade.settle_day <= self._today and not trade.is_cancellation
 
     def _pending(self) -> Iterator[list[Row]]:
         """Yield pages of the trades that are on the ledger and could settle now."""
@@ -147,6 +229,7 @@ class Trades:
 
     async def enter(self, sender: Sender) -> None:
         """Send the trades by settlement date. Those that lack units are sent again, as long as others settle."""
+        await self.corrections.enter(sender)
         staging, raced, settled_count, sent_count = self._staging, list[Row](), 0, 0
         total = staging.counts("trades")[State.NEW]
 
@@ -197,11 +280,10 @@ class Trades:
 
     def _job(self, row: Row) -> Job:
         trade, market = Trade(*row.data), self._market
-        instruct = trade.instruct()
-        identifier, sides = instruct.id, (trade.seller, trade.buyer)
-        operations: tuple[Operation, ...] = (instruct, Affirm(identifier, trade.buyer, instruct.digest))
+        (instruct, affirm), sides = trade.operations(), (trade.seller, trade.buyer)
+        operations: tuple[Operation, ...] = (instruct, affirm)
         if self._is_due(trade) and all(map(market.keys_of, sides)):  # A draft must not depend on the day or on funds.
-            operations += (Settle(identifier, trade.seller),)
+            operations += (Settle(affirm.instruction, trade.seller),)
         return Job(row, trade.salt, operations, sides, (*sides, trade.asset, trade.money))
 
     def _settlements(self, page: list[Row]) -> list[Job]:

@@ -2,6 +2,9 @@
 
 openpyxl's read-only mode keeps all shared strings, and an element and the attributes of each row that it has read. So
 this module walks the XML itself and keeps the strings on disk. openpyxl finds the sheets and decodes styles and cells.
+
+A workbook may show something else than it stores: rows are hidden or struck through, a format adds a unit, a formula's
+result is out of date. All of that is passed on with the cells. The format is that of ECMA-376, part 1, section 18.
 """
 
 from __future__ import annotations
@@ -12,12 +15,12 @@ import warnings
 import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
-from datetime import date
+from datetime import date, datetime
 from decimal import Decimal
 from functools import lru_cache
 from importlib.util import find_spec
 from pathlib import Path
-from typing import IO, Any, Final
+from typing import IO, Any, Final, NamedTuple
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES, MAX_TABLE_BYTES
@@ -31,8 +34,40 @@ _SMALL_BYTES: Final = 4 * 2**20
 _MAX_MERGED: Final = 100_000
 _MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1,3}(\d{1,7})["']""")
 _NAMESPACE: Final = "{http://schemas.openxmlformats.org/spreadsheetml/2006/main}"
+_FORMULA: Final = f"{_NAMESPACE}f"
+_STRIKE: Final = f"{_NAMESPACE}strike"
 _DIGITS: Final = 15
 """Significant digits that a spreadsheet keeps. Further digits of a float are binary noise."""
+_LOCAL_DATE_FORMATS: Final = frozenset((*range(27, 37), *range(50, 59), *range(71, 82)))
+"""The built-in dates and times of Chinese, Japanese, Korean and Thai Excel (18.8.30), which openpyxl does not know."""
+_FORMAT_PART: Final = re.compile(r'"([^"]*)"|\\(.)|!(.)|\[\$([^\]-]*)[^\]]*\]|\[[^\]]*\]|[_*].|General|E[+-]|(.)', re.I)
+_TRUE: Final = ("1", "true")
+_STRUCK: Final = "it is struck through, in whole or in part"
+_STRUCK_TEXT: Final = "\0"
+"""Stands for a shared string with a struck part. XML has no such character."""
+
+
+class Worksheet(NamedTuple):
+    """``rows`` are those that are not empty, each with its number, and with ``hidden`` or ``struck through`` if it is.
+
+    ``hidden_columns`` has their positions, once the first row has been read.
+    """
+
+    name: str
+    is_hidden: bool
+    rows: Iterator[tuple[int, list[Cell], str]]
+    hidden_columns: list[range]
+
+
+class _Book(NamedTuple):
+    """What all sheets share. ``labels`` and ``struck`` are by style. ``calculation`` has the attributes of calcPr."""
+
+    epoch: datetime
+    dates: set[int]
+    durations: set[int]
+    labels: dict[int, str]
+    struck: set[int]
+    calculation: dict[str, str]
 
 
 def require_openpyxl() -> None:
@@ -42,8 +77,8 @@ def require_openpyxl() -> None:
         raise InvalidInput(f"a workbook needs {' and '.join(missing)}", hint=hint, code="missing_extra")
 
 
-def sheets(path: Path) -> Iterator[tuple[str, Iterator[tuple[int, list[Cell]]]]]:
-    """Yield each sheet's name and its rows that are not empty. Raises ValueError for a file that cannot be read."""
+def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
+    """Yield each sheet. Raises ValueError for a file that cannot be read."""
     require_openpyxl()
     from openpyxl.reader.excel import ExcelReader
     from openpyxl.styles.stylesheet import apply_stylesheet
@@ -60,9 +95,49 @@ def sheets(path: Path) -> Iterator[tuple[str, Iterator[tuple[int, list[Cell]]]]]
             strings = stack.enter_context(closing(_SharedStrings()))
             if part := reader.package.find(SHARED_STRINGS):
                 strings.load(stack.enter_context(reader.archive.open(part.PartName[1:])))
-            parts = [(sheet.name, link.target) for sheet, link in reader.parser.find_sheets()]
-        for name, target in parts:
-            yield name, _rows(reader.archive, target, reader.wb, strings)
+            parts = [(sheet, link.target) for sheet, link in reader.parser.find_sheets()]
+            book = _book(reader, reads_struck=reads_struck)
+        for sheet, target in parts:
+            columns: list[range] = []
+            rows = _rows(reader.archive, target, book, strings, columns)
+            yield Worksheet(sheet.name, sheet.state in ("hidden", "veryHidden"), rows, columns)
+
+
+def _book(reader: Any, *, reads_struck: bool) -> _Book:
+    from openpyxl.styles.numbers import BUILTIN_FORMATS, BUILTIN_FORMATS_MAX_SIZE
+
+    book, labels, struck = reader.wb, {}, set()
+    dates = set(book._date_formats)
+    for at, style in enumerate(book._cell_styles):
+        custom = style.numFmtId - BUILTIN_FORMATS_MAX_SIZE
+        if 0 <= custom < len(book._number_formats):
+            labels[at] = _label(book._number_formats[custom])
+        elif style.numFmtId in _LOCAL_DATE_FORMATS:
+            dates.add(at)
+        elif "%" in BUILTIN_FORMATS.get(style.numFmtId, ""):  # A built-in currency is that of whoever opens the file.
+            labels[at] = "%"
+        if not reads_struck and style.fontId < len(book._fonts) and book._fonts[style.fontId].strike:
+            struck.add(at)
+    with reader.archive.open(reader.parser.workbook_part_name) as source:  # openpyxl adds defaults of its own.
+        calculation = {key: value for each in _elements(source, "calcPr") for key, value in each.attrib.items()}
+    return _Book(book.epoch, dates, book._timedelta_formats, labels, struck, calculation)
+
+
+def _label(code: str) -> str:
+    """Return the text that a number format shows beside a positive number, such as ``€``, ``万`` or ``%``.
+
+    A format that scales the number itself, as ``0.0,,"m"`` does, has none: its text names only that scale.
+    """
+    shown = digits = ""
+    for part in _FORMAT_PART.finditer(code):
+        if part[5] == ";":
+            break
+        if part[5] and part[5] in "0#?.,/@":
+            digits += part[5]
+        else:
+            shown += part[1] or part[2] or part[3] or part[4] or part[5] or ""
+    is_scaled = digits.endswith(",") or ",." in digits or (shown.startswith(".") and "." not in digits)
+    return "" if is_scaled else plain_spaces(shown).strip(" +',")
 
 
 class _SharedStrings:
@@ -76,9 +151,14 @@ class _SharedStrings:
     def load(self, source: IO[bytes]) -> None:
         from openpyxl.cell.text import Text
 
-        items: Iterator[Any] = map(Text.from_tree, _elements(source, "si"))
-        texts = (item.content.replace("x005F_", "") for item in items)  # That is the escape of an underscore.
-        self._sql.executemany("INSERT INTO strings VALUES (?, ?)", enumerate(texts))
+        def text_of(element: Any) -> str:
+            if _has_struck_run(element):
+                return _STRUCK_TEXT
+            item: Any = element[0].text if len(element) == 1 and element[0].tag.endswith("}t") else None
+            rich: Any = None if item else Text.from_tree(element)  # That is slow.
+            return str(item or rich.content).replace("x005F_", "")  # That is the escape of an underscore.
+
+        self._sql.executemany("INSERT INTO strings VALUES (?, ?)", enumerate(map(text_of, _elements(source, "si"))))
 
     def __getitem__(self, index: int) -> str:
         return self._cached(index)
@@ -119,33 +199,47 @@ def _check_sizes(path: Path) -> None:
         raise ValueError(f"it has more than {MAX_DOCUMENT_BYTES >> 20} MiB of shared texts and styles")
 
 
-def _elements(source: IO[bytes], name: str) -> Iterator[Any]:
-    """Yield each element of this name with its children. Whatever has been read is removed from the tree."""
+def _elements(source: IO[bytes], *names: str) -> Iterator[Any]:
+    """Yield each element of these names with its children. Whatever has been read is removed from the tree."""
     from openpyxl.xml.functions import iterparse
 
-    tag, parents, inside = _NAMESPACE + name, [], 0
+    tags, parents, inside = {_NAMESPACE + name for name in names}, [], 0
     for event, element in iterparse(source, ("start", "end")):
         if event == "start":
             parents.append(element)
-            inside += element.tag == tag
+            inside += element.tag in tags
             continue
         parents.pop()
-        if element.tag == tag:
+        if element.tag in tags:
             inside -= 1
             yield element
         if parents and not inside:
             parents[-1].remove(element)
 
 
-def _rows(archive: zipfile.ZipFile, part: str, book: Any, strings: Any) -> Iterator[tuple[int, list[Cell]]]:
+def _has_struck_run(element: Any) -> bool:
+    return any(each.get("val", "1") in _TRUE for each in element.iter(_STRIKE))
+
+
+def _is_hidden(element: Any, size: str) -> bool:
+    return element.get("hidden") in _TRUE or float(element.get(size, 1)) == 0
+
+
+def _rows(
+    archive: zipfile.ZipFile, part: str, book: _Book, strings: Any, hidden_columns: list[range]
+) -> Iterator[tuple[int, list[Cell], str]]:
     """A formula is read as its stored result. openpyxl has no public way to decode one row."""
     from openpyxl.worksheet._reader import WorkSheetParser
 
     with _translated(), archive.open(part) as source:
         merged, last_rows, previous = _merged(archive, part), dict[int, int](), 0
-        formats = {"date_formats": book._date_formats, "timedelta_formats": book._timedelta_formats}
+        formats: dict[str, Any] = {"date_formats": book.dates, "timedelta_formats": book.durations}
         parser = WorkSheetParser(source, strings, data_only=True, epoch=book.epoch, **formats)
-        for element in _elements(source, "row"):
+        for element in _elements(source, "row", "col"):
+            if element.tag.endswith("col"):
+                if _is_hidden(element, "width") and len(hidden_columns) < _MAX_MERGED:
+                    hidden_columns.append(range(int(element.get("min")) - 1, int(element.get("max"))))
+                continue
             number, cells = parser.parse_row(element)
             parser.row_dimensions.clear()
             if number > MAX_ROWS:
@@ -153,11 +247,20 @@ def _rows(archive: zipfile.ZipFile, part: str, book: Any, strings: Any) -> Itera
             if number <= previous:
                 raise ValueError(f"row {number} is out of order")
             row: list[Cell] = [""] * max((cell["column"] for cell in cells), default=0)
-            for cell, child in zip(cells, element, strict=True):
-                row[cell["column"] - 1] = _cell(cell["value"])
-                if cell["value"] is None and cell["data_type"] == "n" and child.find(f"{_NAMESPACE}f") is not None:
-                    why = "it is a formula without a stored result. Open and save the workbook in a spreadsheet"
-                    row[cell["column"] - 1] = "fault", why
+            for cell in cells:
+                row[cell["column"] - 1] = _cell(cell["value"], book.labels.get(cell["style_id"], ""))
+            state = "hidden" * _is_hidden(element, "ht")
+            if next(element.iter(_FORMULA), None) is not None or _has_struck_run(element):
+                for cell, child in zip(cells, element, strict=True):
+                    if why := _STRUCK * _has_struck_run(child) or _doubt(child, cell, book.calculation):
+                        row[cell["column"] - 1] = "fault", why
+            if book.struck:
+                filled = [cell for cell in cells if row[cell["column"] - 1]]
+                struck = [cell["column"] - 1 for cell in filled if cell["style_id"] in book.struck]
+                if 2 * len(struck) > len(filled):  # A remark beside it is often left standing.
+                    state = state or "struck through"
+                else:
+                    row = [("fault", _STRUCK) if at in struck else cell for at, cell in enumerate(row)]
             for above in range(previous, number):  # The file may omit empty rows.
                 last_rows.update(merged.get(above, ()))
             previous = number
@@ -165,7 +268,19 @@ def _rows(archive: zipfile.ZipFile, part: str, book: Any, strings: Any) -> Itera
                 for at in [at for at, last in last_rows.items() if number <= last]:
                     row += [""] * (at + 1 - len(row))
                     row[at] = "fault", "it is merged with the cell above. Give each row its own value"
-                yield number, row
+                yield number, row, state
+
+
+def _doubt(element: Any, cell: dict[str, Any], calculation: dict[str, str]) -> str:
+    """Return why a formula's stored result cannot be trusted. Programs that cannot calculate store none, or 0."""
+    if element.find(_FORMULA) is None:
+        return ""
+    is_absent = cell["value"] is None and (cell["data_type"] == "n" or element.find(f"{_NAMESPACE}v") is None)
+    if is_absent or (cell["value"] == 0 and calculation.get("fullCalcOnLoad") in _TRUE):
+        return "it is a formula without a stored result. Open and save the workbook in a spreadsheet"
+    if calculation.get("calcMode") == "manual" and calculation.get("calcOnSave", "1") not in _TRUE:
+        return "it is a formula, and the workbook is saved without calculating. Turn on automatic calculation"
+    return ""
 
 
 def _merged(archive: zipfile.ZipFile, part: str) -> dict[int, dict[int, int]]:
@@ -189,17 +304,22 @@ def _merged(archive: zipfile.ZipFile, part: str) -> dict[int, dict[int, int]]:
     return merged
 
 
-def _cell(value: object) -> Cell:
+@lru_cache(1_024, typed=True)
+def _cell(value: object, label: str) -> Cell:
     match value:
         case None:
             return ""
         case str():
-            return plain_spaces(value).strip()
+            return ("fault", _STRUCK) if value == _STRUCK_TEXT else plain_spaces(value).strip()
         case date():
-            return "date", value.isoformat()[:10]
-        case int() | float() if not isinstance(value, bool):
+            return "date", value.isoformat()
+        case bool():
+            return "flag", str(value).upper()
+        case int() if abs(value) < 10**_DIGITS:
+            return "number", str(value), label
+        case int() | float():
             number = Decimal(f"{value:.{_DIGITS}g}") if abs(value) < 10**_DIGITS else None
             if number is None or (abs(value) >= 10 ** (_DIGITS - 3) and number != Decimal(str(value))):
                 return "fault", f"a spreadsheet keeps only {_DIGITS} digits of a number. Format the column as text"
-            return "number", f"{number:f}"
+            return "number", f"{number:f}" if number else "0", label
     return "fault", f"it is {str(value)[:40]}, which is no text, number or date"

@@ -29,7 +29,6 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.market.lookalikes import skeleton
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBook, SetBookPhase
 from p2pledger.primitives.names import AssetKind, account_opened, as_known, asset_text
@@ -73,7 +72,7 @@ class Plan:
         self._enabled: dict[bytes, set[bytes]] = {}
         self._makes: dict[_Made, int] = {}
         self._bad_calendars: set[str] = set()
-        self._skeletons = {skeleton(line.name): line.name for line in market.parties.values()}
+        self._skeletons = {market.skeleton(line.name): line.name for line in market.parties.values()}
         self._leis = {line.lei: line.name for line in market.parties.values()}
 
     async def make(self, venues: Iterable[VenueEntry]) -> Plan:
@@ -162,7 +161,7 @@ class Plan:
 
     async def _new_party(self, entry: VenueEntry) -> None:
         market, name = self._market, entry.name
-        if other := self._skeletons.get(skeleton(name)):
+        if other := self._skeletons.get(market.skeleton(name)):
             raise BadCell("name", f"it looks like {other}, which is on the ledger")
         if lacking := [key for key in ("sponsor", "lei", "country") if not getattr(entry, key)]:
             is_named = any(each.venue == name and each.key in lacking for each in self.problems)
@@ -174,7 +173,7 @@ class Plan:
             raise BadCell("sponsor", f"{entry.sponsor} is neither a depository nor an operator")
         key = market.keypairs.get(entry.public_key) if entry.public_key else self._key(name, sponsor)
         policy = Policy.of(key.public_key if key else entry.public_key or bytes(32))  # Without one, all steps wait.
-        salt = salt_of("party", skeleton(name))
+        salt = salt_of("party", market.skeleton(name))
         account = self.accounts[name] = account_opened(sponsor, salt, policy.values())
         market.add_party(DirectoryLine(account, name, ("venue",), entry.lei, entry.country, account), key)
         change = "open"

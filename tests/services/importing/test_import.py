@@ -271,7 +271,7 @@ def test_the_command_prints_problems_and_breaks_with_their_exit_codes(desk: Desk
 
     desk.run(trades=[trade("1"), trade("2", "broker1")])
     cause = "there is no party 'broker1'. Did you mean broker-1?"
-    assert command("--dry-run") == (2, f"{desk.folder}/trades.csv, row 3, column seller: {cause}\n")
+    assert command() == (2, f"{desk.folder}/trades.csv, row 3, column seller: {cause}\n")
     desk.run(trades=[trade("1")]).check()
     assert command()[0] == 0
     (desk.folder / "trades.csv").unlink()

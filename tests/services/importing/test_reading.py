@@ -71,7 +71,7 @@ ONE_ROW = SEMICOLONS.rsplit("T-2", 1)[0]
         (ONE_ROW.replace("1234.5", "1,234"), "1,234 may mean 1234 or 1.234", {"decimal": ","}, {"amount": "1.234"}),
         (dates("%d/%m/%Y", ONE_ROW), "01/02/2026 may mean 2026-02-01 or 2026-01-02", {"dates": "dmy"}, {}),
         (ONE_ROW.encode("gb18030"), "--encoding gb18030", {"encoding": "gb18030"}, {}),
-        (ONE_ROW.replace("\n", ";Remark\n"), "trades have no such column", {"ignore": ["remark"]}, {}),
+        (ONE_ROW.replace("\n", ";Haircut\n"), "trades have no such column", {"ignore": ["haircut"]}, {}),
     ],
     ids=["point", "comma", "date", "encoding", "column"],
 )
@@ -89,8 +89,8 @@ def test_every_bad_cell_is_named(tmp_path: Path) -> None:
     ]
     found = problems(read(tmp_path, SEMICOLONS + "\n".join(rows)))
     assert [(row, column, cause.split(". ")[0]) for row, column, cause in found] == [
-        (4, "trade_date", "'46054' is no date with a year of four digits, such as 2026-03-02"),
-        (4, "settlement_date", "'2026-02-30' is no date with a year of four digits, such as 2026-03-02"),
+        (4, "trade_date", "'46054' is no date such as 2026-03-02"),
+        (4, "settlement_date", "'2026-02-30' is no date such as 2026-03-02"),
         (4, "seller", "it is the spreadsheet's error #N/A"),
         (4, "buyer", "it is empty"),
         (4, "quantity", "it is 1.2E+11, rounded by a spreadsheet"),
@@ -158,9 +158,9 @@ def test_memory_does_not_grow_with_rows_or_shared_strings(tmp_path: Path) -> Non
         path, levels = with_shared_strings(tmp_path / "t.xlsx", count), deque(maxlen=500)
         tracemalloc.start()
         try:
-            for _, rows in sheets(path):
+            for sheet in sheets(path):
                 gc.collect()
-                for number, row in rows:
+                for number, row, _ in sheet.rows:
                     assert row == [f"T-{number - 1}"]
                     levels.append(tracemalloc.get_traced_memory()[0])
         finally:

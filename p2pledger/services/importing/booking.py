@@ -1,0 +1,132 @@
+"""A trade as a settlement instruction, and the identifiers of its versions.
+
+The seller instructs with a salt that follows from the reference, so the ledger refuses the reference a second time.
+The first booking of a reference is version 0, and each rebooking takes the next even number. The odd number after a
+booking is its reversal. None of these salts may ever change: trades that were imported earlier would enter again.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
+from p2pledger.primitives.names import object_id
+from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.services.importing.cells import plain_reference
+from p2pledger.services.importing.market import Position
+from p2pledger.services.importing.sending import salt_of
+from p2pledger.services.importing.vocabulary import CANCEL
+
+MAX_VERSION: Final = 64
+REPLACE: Final = "replace"
+"""The action of a cancellation that a row of another reference asks for, so that the terms are those of that row."""
+_MAX_SHOWN_DIGITS: Final = 11
+"""A spreadsheet shows a longer number with an exponent."""
+_LEADING_ZEROS: Final = re.compile(r"^0+(?=\d+$)")
+
+
+def reference_salt(reference: str, day: int | None = None) -> bytes:
+    """References that differ only in letter case, width or leading zeros are one: spreadsheets change these.
+
+    ``day`` is the trade date of a reference that restarts each day.
+    """
+    key = _LEADING_ZEROS.sub("", narrow(reference).casefold())
+    return salt_of("trade", key) if day is None else salt_of("trade", key, day)
+
+
+def version_salt(salt: bytes, version: int) -> bytes:
+    return salt_of("version", salt, version) if version else salt
+
+
+class Trade(NamedTuple):
+    """A checked row. ``amount`` is 0 for a delivery free of payment.
+
+    ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
+    on the ledger. ``written``: the reference as the file has it, if that is not its plain form.
+    """
+
+    salt: bytes
+    reference: str
+    trade_day: int
+    settle_day: int
+    seller: bytes
+    buyer: bytes
+    asset: bytes
+    quantity: int
+    money: bytes
+    amount: int
+    calendar: str
+    action: str = ""
+    needs_original: bool = False
+    written: str = ""
+    version: int = 0
+
+    @property
+    def id(self) -> bytes:
+        return object_id(Instruct.code, self.seller, version_salt(self.salt, self.version))
+
+    @property
+    def is_cancellation(self) -> bool:
+        return self.action in (CANCEL, REPLACE)
+
+    @property
+    def terms(self) -> tuple[Any, ...]:
+        """The fields from the trade date to the calendar."""
+        return self[2:11]
+
+    def spellings(self) -> list[str]:
+        """Return the references under which it may be on the ledger. Release 0.3 took ``="007"`` literally."""
+        plain = plain_reference(self.reference)
+        is_protected = plain.isdecimal() and (plain[0] == "0" or len(plain) > _MAX_SHOWN_DIGITS)
+        spellings = (plain, self.reference, self.written, *(f'="{plain}"', f"'{plain}") * is_protected)
+        return [each for each in dict.fromkeys(spellings) if 0 < len(each.encode()) <= 35]
+
+    def instruct(self) -> Instruct:
+        legs = (Leg(self.seller, self.buyer, self.asset, self.quantity),) + (
+            (Leg(self.buyer, self.seller, self.money, self.amount),) if self.amount else ()
+        )
+        salt = version_salt(self.salt, self.version)
+        terms = (self.reference, self.trade_day, self.settle_day, self.calendar)
+        return Instruct(self.seller, salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
+
+    def operations(self) -> tuple[Instruct, Affirm]:
+        """Return the operations that enter it as a matched instruction."""
+        instruct = self.instruct()
+        return instruct, Affirm(instruct.id, self.buyer, instruct.digest)
+
+    def changes(self) -> Iterator[tuple[Position, int]]:
+        """Yield the changes of holdings when it settles."""
+        yield (self.seller, self.asset), -self.quantity
+        yield (self.buyer, self.asset), self.quantity
+        if self.amount:
+            yield (self.buyer, self.money), -self.amount
+            yield (self.seller, self.money), self.amount
+
+
+class Plan(NamedTuple):
+    """How a row undoes the trade ``booked``. ``step`` is ``cancel``, ``reverse``, or "" if it is undone already.
+
+    ``was`` is the first term that the row changes. ``cancellers`` are the ``participants`` that have yet to cancel.
+    """
+
+    booked: Trade
+    step: str
+    was: str
+    instruction: bytes = b""
+    participants: tuple[bytes, ...] = ()
+    cancellers: tuple[bytes, ...] = ()
+    is_held: bool = False
+
+    @classmethod
+    def of(cls, stored: tuple[Any, ...]) -> Plan:
+        return cls(Trade(*stored[0]), *stored[1:])
+
+    def stored(self) -> tuple[Any, ...]:
+        return tuple(self.booked), *self[1:]
+
+    def reversal(self) -> Trade:
+        """Return the opposite trade. It has the same dates, so that market claims return any income as well."""
+        booked = self.booked
+        return booked._replace(seller=booked.buyer, buyer=booked.seller, calendar="", version=booked.version + 1)

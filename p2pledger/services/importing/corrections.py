@@ -1,0 +1,132 @@
+"""Cancels, reverses and rebooks trades. A trade and its correction never both settle.
+
+One transaction undoes the trade and enters the row instead. If a key is elsewhere it becomes a draft, and the trade is
+put on hold meanwhile. A cancellation may be rebooked under another reference, so new trades that resemble it wait
+until it is undone or on hold.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from p2pledger.client.api.client import Outcome, Refused
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
+from p2pledger.services.importing.booking import Plan, Trade, reference_salt
+from p2pledger.services.importing.instructions import CANCELLED, PENDING
+from p2pledger.services.importing.market import Market, Position
+from p2pledger.services.importing.report import MAX_LISTED, Correction
+from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.staging import Row, Staging, State
+
+_STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAILED: "failed", State.ENTERED: "done"}
+
+
+class Corrections:
+    """Carries out the plans that ``Search`` has made. The last row comes first: it may have sold on an earlier one."""
+
+    def __init__(self, market: Market, staging: Staging) -> None:
+        self._market, self._staging = market, staging
+
+    def _pages(self, *states: State) -> Iterator[list[tuple[Row, Plan]]]:
+        for page in self._staging.plans():
+            yield [(row, Plan.of(plan)) for row, plan in page if not states or row.state in states]
+
+    def plans(self, *states: State) -> Iterator[tuple[Row, Plan]]:
+        """Yield the rows in these states (or all) that correct a trade."""
+        return (each for page in self._pages(*states) for each in page)
+
+    def check_funds(self, left: Counter[Position]) -> None:
+        """Play the reversals on the free units, and refuse those that are short."""
+        market = self._market
+        for row, plan in self.plans(State.NEW):
+            changes = list(plan.reversal().changes()) if plan.step == "reverse" else []
+            for (account, asset), change in changes:
+                if left[account, asset] < -change and market.may_read(account, asset):
+                    needs = f"{market.name(account)} must return {market.amount(asset, -change)}"
+                    has = market.amount(asset, left[account, asset])
+                    self._staging.fail(row, "", f"to reverse trade {plan.booked.reference}, {needs}, and has {has}")
+                    break
+            else:
+                left.update(dict(changes))
+
+    async def enter(self, sender: Sender) -> None:
+        """Call it before any new trade is sent."""
+        staging, unstopped = self._staging, set[object]()
+
+        def done(job: Job, outcome: Outcome) -> None:
+            if not outcome.ok:
+                return staging.fail(job.row, "", f"the trade stands as it was: {refusal(outcome)}")
+            if not sender.is_dry_run:
+                trade = Trade(*job.row.data)
+                staging.set_status(job.row, *((CANCELLED, []) if trade.is_cancellation else (PENDING, None)))
+            return staging.mark(job.row, State.ENTERED)
+
+        def held(job: Job, outcome: Outcome) -> None:
+            if not outcome.ok:
+                staging.fail(
+                    job.row, "", f"the trade may settle before it is cancelled. Of its hold, {refusal(outcome)}"
+                )
+
+        await sender.enter(([self._job(*each) for each in page] for page in self._pages(State.NEW)), done)
+        waiting = self._pages(State.DRAFTED, State.WAITING)
+        await sender.enter(([job for each in page if (job := self._hold(*each))] for page in waiting), held)
+        for row, plan in self.plans(State.DRAFTED, State.WAITING, State.FAILED):
+            is_held = row.state != State.FAILED and (plan.is_held or self._hold(row, plan) is not None)
+            if (trade := Trade(*row.data)).is_cancellation and not is_held:
+                unstopped.update(_likeness(trade), _likeness(plan.booked))
+        if sender.has_drafts:
+            await self._withdraw_drafts(sender, unstopped)
+        for row in staging.rows("trades", State.NEW) if unstopped else ():
+            if not unstopped.isdisjoint(_likeness(Trade(*row.data))):
+                staging.mark(row, State.WAITING)
+
+    async def _withdraw_drafts(self, sender: Sender, unstopped: set[object]) -> None:
+        """Withdraw the drafts of cancelled trades, and those that have a row's reference in another spelling."""
+        for row in self._staging.rows("trades", State.PRESENT, State.NEW):
+            trade = Trade(*row.data)
+            salts = set(map(reference_salt, trade.spellings())) - {trade.salt}
+            try:
+                for salt in (*salts, *[trade.salt] * trade.is_cancellation):
+                    await sender.withdraw(row, salt)
+            except Refused:
+                self._staging.fail(row, "", "its draft was answered just now. Run the import again")
+                unstopped.update(_likeness(trade))
+
+    def _job(self, row: Row, plan: Plan) -> Job:
+        trade = Trade(*row.data)
+        operations: list[Operation] = [Cancel(plan.instruction, account) for account in plan.cancellers]
+        signers, needs = list(plan.cancellers), list[bytes]()
+        if plan.step == "reverse":
+            reversal = plan.reversal()
+            operations += (*reversal.operations(), Settle(reversal.id, reversal.seller))
+            signers += reversal.seller, reversal.buyer
+        if not trade.is_cancellation:
+            operations += trade.operations()
+            signers += trade.seller, trade.buyer
+            needs += trade.seller, trade.buyer, trade.asset, trade.money
+        return Job(row, trade.salt, tuple(operations), tuple(dict.fromkeys(signers)), tuple(needs))
+
+    def _hold(self, row: Row, plan: Plan) -> Job | None:
+        if plan.step != "cancel" or plan.is_held:
+            return None
+        by = next(filter(self._market.keys_of, plan.participants), None)
+        return Job(row, b"", (SetHold(plan.instruction, by, True),), (by,)) if by else None
+
+    def listed(self, *, is_sent: bool) -> tuple[Correction, ...]:
+        """Return the corrections for a report, in the order of the files."""
+        found = []
+        for row, plan in islice(self.plans(), MAX_LISTED):
+            steps = (plan.step, "rebook" * (not Trade(*row.data).is_cancellation))
+            state = _STATES.get(State(row.state), "planned")
+            state = "planned" if state == "done" and not is_sent else state
+            found.append(Correction(plan.booked.reference, tuple(filter(None, steps)), plan.was, state))
+        return tuple(reversed(found))
+
+
+def _likeness(trade: Trade) -> tuple[object, object]:
+    """A rebooking keeps at least the instrument or the two parties."""
+    return trade.asset, frozenset((trade.seller, trade.buyer))

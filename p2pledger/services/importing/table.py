@@ -1,0 +1,466 @@
+"""Turns the rows of one sheet or CSV file into those of an import's table.
+
+The rows are read twice: first to learn the table's spelling and to set totals and notes aside, then to convert them. A
+staged row has the cells of ``TABLES``. A trade then has three more: its action, the reference that it replaces, and
+its currency as written, if that was translated.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from decimal import Context, Decimal
+from itertools import product
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from p2pledger.services.importing.cells import Cell, Spelling, UnknownValue, text_in
+from p2pledger.services.importing.columns import COLUMNS, TABLES
+from p2pledger.services.importing.layout import Heading, Layout
+from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.staging import PAGE, BadCell, Staging, State
+from p2pledger.services.importing.vocabulary import (
+    AMEND,
+    CANCEL,
+    CANCELLATIONS,
+    CURRENCY_NAMES,
+    DESCRIBES,
+    MINOR_UNITS,
+    MONEY,
+    NO_UNIT,
+    NOMINAL,
+    SCALED,
+    TOTAL,
+    VOID,
+    Unit,
+    key_of,
+    unit_of,
+)
+
+Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
+"""Each with its line, and with a word such as ``hidden`` if its sender may not have meant it."""
+
+_EXACT: Final = Context(prec=400)
+_MAX_LISTED_LINES: Final = 10
+_MAX_KEPT_LINES: Final = 1_000
+"""Of totals that are compared, and of notes below a table."""
+_MAX_COMPARED_GROUPS: Final = 200
+_HALF_A_CENT: Final = Decimal("0.005")
+"""A spreadsheet adds binary fractions."""
+_NO_NUMBER: Final = ("", NO_UNIT)
+
+
+class _Group(NamedTuple):
+    """Rows whose amounts are added up as they are written. ``power`` turns these into whole units of ``asset``."""
+
+    asset: str
+    power: int
+    side: str
+    is_cancelled: bool
+    is_negative: bool
+
+
+class TableReader:
+    """After ``read``: ``count`` has the rows, ``totals`` their sums, and ``left_out`` names the other lines."""
+
+    def __init__(self, staging: Staging, source: int, layout: Layout, format: Format, *, is_csv: bool) -> None:
+        self._staging, self._source, self._layout, self._format = staging, source, layout, format
+        self._is_csv, self._table, self._columns = is_csv, layout.table, COLUMNS[layout.table]
+        is_latin = all(max(name, default="") < "\u2e80" for name in layout.names)
+        self._spelling = Spelling(format, has_dotted_days=is_latin)
+        self._ignored = {key_of(name) for name in format.ignore}
+        self._headings = {name: layout.headings[at] for name, at in layout.places.items()}
+        self._units = {name: self._headings.get(name, Heading(name)).unit for name in ("quantity", "amount", "price")}
+        self._summed = "amount" if self._table == "trades" else "quantity"
+        self._sums: defaultdict[tuple[str, int, str, bool, bool], Decimal] = defaultdict(Decimal)
+        self._stated: list[tuple[int, Cell]] = []
+        self._lines: defaultdict[str, list[int]] = defaultdict(list)
+        self._counts: defaultdict[str, int] = defaultdict(int)
+        stated = {*layout.places, *format.defaults}
+        self._lacks_action = layout.table == "trades" and stated.isdisjoint(("action", "status", "cancelled"))
+        self._is_whole = True
+        self.count = 0
+
+    @property
+    def totals(self) -> dict[str, Decimal]:
+        """By currency, without the cancelled trades; for holdings, by instrument."""
+        totals: defaultdict[str, Decimal] = defaultdict(Decimal)
+        for (asset, power, _, is_cancelled, _), total in sorted(self._sums.items()):
+            if not is_cancelled:
+                totals[asset] = _EXACT.add(totals[asset], _EXACT.scaleb(total, power))
+        return {asset: Decimal(_plain(total)) for asset, total in totals.items()}
+
+    @property
+    def left_out(self) -> list[str]:
+        found = []
+        for what, lines in self._lines.items():
+            more = f" and {self._counts[what] - len(lines):,} more" * (self._counts[what] > len(lines))
+            found.append(f"{what}: row{'s' * (len(lines) > 1)} {', '.join(map(str, lines))}{more}")
+        return found
+
+    def read(self, titles: Iterable[tuple[int, str]], header: int, rows: Rows, on_page: Callable[[], None]) -> None:
+        """``titles``: the texts above the header, each with its line; the sheet's name has line 0."""
+        for line, text in titles:
+            self._check_remark(line, text)
+        pages = self._staging.spooled(self._pages(header, rows, on_page))
+        self._spelling.decide()
+        self._convert(pages)
+
+    def _problem(self, line: int, column: str, cause: str) -> None:
+        self._is_whole = False
+        self._staging.problem(self._source, line, column, cause)
+
+    def _leave_out(self, what: str, line: int) -> None:
+        self._counts[what] += 1
+        if self._counts[what] <= _MAX_LISTED_LINES:
+            self._lines[what].append(line)
+
+    def _check_remark(self, line: int, text: str) -> None:
+        if key_of(text) in self._ignored:
+            return
+        if not self._format.scale and (found := SCALED.search(text)):
+            for name in ("amount", "quantity"):
+                if name in self._headings and not self._headings[name].states_unit and self._may_scale(name, text):
+                    how = "Give its factor under [scale] in a mapping, also if that is 1"
+                    self._problem(line, name, f"it says {found[0]!r}, which may apply to this column. {how}")
+        if self._lacks_action and CANCELLATIONS.search(text):
+            how = 'Give action = "new" or "cancel" under [defaults] in a mapping, or add a column for it'
+            self._problem(line, "", f"{text[:60]!r} suggests that rows are cancelled. {how}")
+
+    def _may_scale(self, name: str, remark: str) -> bool:
+        """A remark on money says nothing of a number of shares."""
+        is_count = name == "quantity" and self._table == "trades"
+        return not is_count or not MONEY.search(remark) or bool(NOMINAL.search(self._header(name)))
+
+    def _header(self, name: str) -> str:
+        return self._layout.names[self._layout.places[name]]
+
+    def _pages(self, header: int, rows: Rows, on_page: Callable[[], None]) -> Iterator[list[Any]]:
+        """Yield the table's own rows as a line and the cells that are read. A total has None for its cells."""
+        layout, spelling = self._layout, self._spelling
+        names, places = layout.names, [*layout.places.values(), *layout.charges]
+        unnamed, width = [at for at, name in enumerate(names) if not name], 1 + max(places)
+        of_kind = [(at, self._columns[name]) for at, name in enumerate(layout.places)]
+        required = [at for at, column in of_kind if column.is_required]
+        numbers, dates = ([at for at, column in of_kind if column.kind == kind] for kind in ("number", "date"))
+        remarks = [at for at, each in enumerate(layout.headings) if each.meaning == DESCRIBES and self._lacks_action]
+        page: list[Any] = []
+        notes: list[tuple[int, str]] = []
+        previous, is_closed = header, False
+        for line, row, state in rows:
+            is_closed |= line > previous + 1
+            previous = line
+            cells = [row[at] for at in places] if len(row) >= width else [_at(row, at) for at in places]
+            if not all(map(cells.__getitem__, required)):
+                texts = [text for cell in row if (text := text_in(cell))]
+                if texts and key_of(texts[0]) in self._ignored:
+                    self._leave_out("ignored", line)
+                    continue
+                if self._is_total(line, row, texts):
+                    page.append((line, None))
+                    is_closed = True
+                    continue
+                if len(notes) < _MAX_KEPT_LINES and self._is_note(cells, texts, is_closed=is_closed):
+                    notes.append((line, " ".join(texts)))
+                    continue
+            if cells[0] == names[places[0]] and all(_at(row, at) == name for at, name in enumerate(names)):
+                self._leave_out("repeated header", line)
+                continue
+            if state and self._format.hidden != "read":
+                if self._format.hidden:
+                    self._leave_out(state, line)
+                    self._is_whole = False
+                else:
+                    self._problem(line, "", f"the row is {state}. Give --hidden read or --hidden skip")
+                continue
+            for at, text in notes:
+                cause = f"{text[:60]!r} stands between rows, and may change their meaning. Leave it out with --ignore"
+                self._problem(at, "", cause)
+            notes.clear()
+            is_closed = False
+            if (unnamed or len(row) > len(names)) and (
+                stray := [at for at in (*unnamed, *range(len(names), len(row))) if _at(row, at)]
+            ):
+                cause = f"cell {stray[0] + 1} has no name in the header"
+                self._problem(line, "", cause + ". Is a comma not in quotes?" * self._is_csv)
+            elif self._is_csv and len(row) < width:
+                self._problem(line, "", f"the row ends after cell {len(row)} of {width}")
+            else:
+                for at in numbers:
+                    spelling.observe_number(cells[at])
+                for at in dates:
+                    spelling.observe_date(cells[at])
+                for at in remarks:
+                    if _says_cancelled(remark := _at(row, at)):
+                        how = "Name the column as action in a mapping, or leave it out with --ignore"
+                        self._problem(line, names[at][:60], f"{remark!r} suggests that the trade is cancelled. {how}")
+                page.append((line, cells))
+            if len(page) >= PAGE:
+                yield page
+                page = []
+                on_page()
+        for at, text in notes:
+            self._check_remark(at, text)
+            self._leave_out("note", at)
+        yield page
+
+    def _is_total(self, line: int, row: Sequence[Cell], texts: Sequence[str]) -> bool:
+        """A total lacks what identifies a row. One that is not qualified is kept for a comparison."""
+        places = self._layout.places
+        if self._summed not in self._columns:
+            return bool(texts) and all(TOTAL.fullmatch(each.rstrip(":：")) or each.isdecimal() for each in texts)
+        label = next((text for text in texts if TOTAL.search(text)), "")
+        filled = {name: cell for name, at in places.items() if (cell := _at(row, at)) and cell != label}
+        if self._table == "holdings":
+            is_total = bool(label) and filled.keys().isdisjoint(("party", "instrument"))
+        elif label:
+            is_total = not _has_date(filled) and not filled.keys() >= {"reference", "instrument"}
+        else:
+            is_total = "amount" in filled and filled.keys() <= {"quantity", "amount", "price", "currency"}
+        if not is_total:
+            return False
+        found = TOTAL.search(label)
+        is_plain = not found or (not found["part"] and unit_of(TOTAL.sub("", label).strip(" :：()")) is not None)
+        is_plain &= filled.keys().isdisjoint(("party", "seller", "buyer", "counterparty", "instrument"))
+        if is_plain and self._summed in filled and len(self._stated) < _MAX_KEPT_LINES:
+            self._stated.append((line, filled[self._summed]))
+        self._leave_out("total", line)
+        return True
+
+    def _is_note(self, cells: Sequence[Cell], texts: Sequence[str], *, is_closed: bool) -> bool:
+        """Whether a row is a remark such as ``Prepared by: AB``, and not one of the table's with cells missing."""
+        read = dict(zip(self._layout.places, cells, strict=False))
+        if any(is_number(read.get(name, "")) for name in ("quantity", "amount")):
+            return False
+        if read.get("reference") and read.get("instrument"):
+            return False
+        is_sparse = 2 * sum(map(bool, read.values())) < sum(each.is_required for each in TABLES[self._table])
+        return is_sparse and (is_closed or any(re.search(r"\D[:：]", text) for text in texts[:1]))
+
+    def _convert(self, pages: Iterable[list[Any]]) -> None:
+        readers = [(name, self._reader(name)) for name in self._layout.places]
+        fixed: dict[str, Any] = {name: _NO_NUMBER if c.kind == "number" else "" for name, c in self._columns.items()}
+        for name, text in self._format.defaults.items():
+            if name in self._columns and name not in self._layout.places:
+                try:
+                    fixed[name] = self._reader(name)(text)
+                except ValueError as error:
+                    return self._problem(0, name, f"the mapping's default cannot be read: {error}")
+        finish = {"trades": self._trade, "holdings": self._holding}.get(self._table, self._standing)
+        stated, before, open_totals = dict(self._stated), dict(self._sums), []
+        for page in pages:
+            staged = []
+            for line, cells in page:
+                if cells is None:
+                    if line in stated and not self._adds_up(stated[line], before):
+                        open_totals.append(line)
+                    before = dict(self._sums) if len(self._sums) <= _MAX_COMPARED_GROUPS else {}
+                    continue
+                values, state = fixed.copy(), State.NEW
+                for (name, read), cell in zip(readers, cells, strict=False):
+                    try:
+                        values[name] = read(cell)
+                    except ValueError as error:
+                        values[name], state = None, State.UNREADABLE
+                        self._refuse(line, name, error)
+                try:
+                    data: list[Any] | None = finish(values, cells[len(readers) :]) if state is State.NEW else None
+                except BadCell as bad:
+                    data, state = None, State.UNREADABLE
+                    self._problem(line, bad.column, bad.cause)
+                if data is None:  # Later checks want only the names of bad parties and instruments.
+                    data = [values[each.name] if each.kind != "number" else None for each in TABLES[self._table]]
+                staged.append((line, state, data))
+            self._staging.add_all(self._table, self._source, staged)
+            self.count += len(staged)
+        for line in open_totals if self._is_whole else ():
+            if not self._adds_up(stated[line], {}):  # A total may stand above its rows.
+                cause = f"the total is {text_in(stated[line])}, but the rows do not add up to it. Is a row missing?"
+                self._problem(line, self._summed, cause)
+        return None
+
+    def _refuse(self, line: int, column: str, error: ValueError) -> None:
+        if isinstance(error, UnknownValue):
+            self._staging.note_unknown(error.kind, error.value)
+        self._problem(line, column, str(error))
+
+    def _reader(self, name: str) -> Callable[[Cell], Any]:
+        column, number = self._columns[name], self._spelling.number
+        if name == "price" and "amount" in self._layout.places:
+            return self._number_or_none
+        if column.kind == "number":
+            return number
+        return self._spelling.reader(column, self._headings.get(name, Heading(name)).note)
+
+    def _number_or_none(self, cell: Cell) -> tuple[str, Unit]:
+        try:
+            return self._spelling.number(cell)
+        except ValueError:
+            return _NO_NUMBER
+
+    def _adds_up(self, cell: Cell, before: dict[tuple[str, int, str, bool, bool], Decimal]) -> bool:
+        """Whether a total is that of all rows so far, or of those since the last total, in one of the usual ways.
+
+        It may cover one currency or one side, set sales against purchases, and leave out or subtract cancellations.
+        """
+        if not (stated := self._number_or_none(cell)[0]) or len(self._sums) > _MAX_COMPARED_GROUPS:
+            return True
+        sums: defaultdict[object, Decimal] = defaultdict(Decimal)
+        for key, total in self._sums.items():
+            group = _Group(*key)
+            amounts = enumerate((total, total - before.get(key, 0)))
+            signs = enumerate((1, -1 if group.is_negative else 1, -1 if group.side == "buy" else 1))
+            weights = enumerate((1, 0, -1) if group.is_cancelled else (1, 1, 1))
+            for (a, amount), (b, sign), (c, weight) in product(amounts, signs, weights):
+                for asset, side in product({"", group.asset}, {"", group.side}):
+                    sums[a, b, c, asset, side] += amount * sign * weight
+        return any(abs(abs(each) - abs(Decimal(stated))) <= _HALF_A_CENT for each in (*sums.values(), Decimal()))
+
+    def _standing(self, values: dict[str, Any], _: Sequence[Cell]) -> list[str]:
+        if self._table == "instruments":
+            if values["instrument"] in MINOR_UNITS:
+                raise BadCell("instrument", f"it is a minor unit. Write {MINOR_UNITS[values['instrument']]}")
+            values["decimals"] = values["decimals"][0]
+        return [values[each.name] for each in TABLES[self._table]]
+
+    def _holding(self, values: dict[str, Any], _: Sequence[Cell]) -> list[str]:
+        code, quantity, power = self._quantity(values)
+        written = values["quantity"][0]
+        self._add((code, power, "", False, written[0] == "-"), written)
+        return [values["party"], code, quantity]
+
+    def _quantity(self, values: dict[str, Any]) -> tuple[str, str, int]:
+        """Return the instrument, the quantity in its whole units, and the power of ten that has been applied."""
+        (number, unit), code, register = values["quantity"], values["instrument"], values["register"]
+        if not number:
+            raise BadCell("quantity", "it is empty")
+        power = self._power("quantity", unit)
+        if len(code.partition("@")[0]) == 3:
+            code, minor = _currency("quantity", code, self._units["quantity"], unit)
+            power += minor
+        if register and code.partition("@")[2] not in ("", register):
+            raise BadCell("register", f"it is {register}, but the instrument is {code}")
+        return f"{code.partition('@')[0]}@{register}" if register else code, _shifted(number, power), power
+
+    def _power(self, name: str, unit: Unit) -> int:
+        header, scale = self._units[name].power, self._format.scale.get(name)
+        if scale is None and not header:
+            return unit.power
+        powers = {header, unit.power} - {0} | ({len(str(scale)) - 1} if scale else set())
+        if len(powers) > 1:
+            raise BadCell(name, "its header, its cell and the mapping's scale do not state the same factor")
+        return powers.pop()
+
+    def _trade(self, values: dict[str, Any], charges: Sequence[Cell]) -> list[str]:
+        said = values["action"], values["status"], values["cancelled"]
+        action = CANCEL if CANCEL in said else VOID if VOID in said else AMEND if AMEND in said else ""
+        is_cancelled = action in (CANCEL, VOID)
+        code, quantity, _ = self._quantity(values)
+        for at, cell in zip(self._layout.charges, charges, strict=True):
+            if cell and cell != "-" and self._number_or_none(cell)[0] != "0":
+                how = "If the amount includes it, or it is paid apart, leave it out with --ignore"
+                raise BadCell(
+                    self._layout.names[at][:60], f"the file has no net amount, and this may be part of it. {how}"
+                )
+        written, currency, power = self._amount(values, quantity)
+        amount, side = _shifted(written, power), values["side"]
+        seller, buyer, party, other = values["seller"], values["buyer"], values["party"], values["counterparty"]
+        if not seller:
+            side = side or ("sell" if quantity[0] == "-" else "buy") * ("side" not in self._layout.places)
+            for name, value in (("side", side), ("party", party), ("counterparty", other)):
+                if not value:
+                    raise BadCell(name, "it is empty")
+            seller, buyer = (party, other) if side == "sell" else (other, party)
+        elif party or other:
+            self._check_sides(values)
+        if quantity[0] == "-" or amount[0] == "-":
+            if not is_cancelled:
+                self._check_signs(side, quantity, amount)
+            quantity, amount = quantity.lstrip("-"), amount.lstrip("-")
+        self._add((currency, power, side, is_cancelled, written[0] == "-"), written)
+        reference, traded, settles = values["reference"], values["trade_date"], values["settlement_date"]
+        translated = values["currency"] * (values["currency"] != currency)
+        terms = seller, buyer, code, quantity, amount, currency, values["calendar"]
+        return [reference, traded, settles, *terms, action, values["replaces"], translated]
+
+    def _amount(self, values: dict[str, Any], quantity: str) -> tuple[str, str, int]:
+        """Return the amount as written, its currency, and the power of ten that gives whole units of that."""
+        name = "price" if self._format.price_per and "amount" not in self._layout.places else "amount"
+        (number, unit), code = values[name], values["currency"]
+        if not number:
+            raise BadCell(name, "it is empty")
+        currency, minor = _currency(name, CURRENCY_NAMES.get(code, code), self._units[name], unit)
+        power = self._power(name, unit) + minor
+        if name == "price":
+            if number[0] == "-":
+                raise BadCell(name, f"{number} is negative")
+            worth = _EXACT.multiply(Decimal(quantity.lstrip("-")), Decimal(number))
+            return _plain(_EXACT.divide(worth, self._format.price_per)), currency, power
+        if minor and (price := values["price"][0]) and not (self._units[name].currencies or unit.currencies):
+            worth = abs(Decimal(quantity) * Decimal(price))  # Many files give the price in pence, the amount in pounds.
+            if number != "0" and not worth / 2 <= abs(Decimal(number)) <= worth * 2:
+                how = f'If amounts are in {currency}, translate "{code}" under [values.currency] in a mapping'
+                raise BadCell(name, f"it is not near quantity times price, so only one of them is in {code}. {how}")
+        return number, currency, power
+
+    def _check_sides(self, values: dict[str, Any]) -> None:
+        """A file that names seller and buyer may repeat them in its own terms."""
+        seller, buyer = values["seller"], values["buyer"]
+        meant = {"sell": ([seller], [buyer]), "buy": ([buyer], [seller])}.get(values["side"], ([seller, buyer],) * 2)
+        for name, allowed in zip(("party", "counterparty"), meant, strict=True):
+            if name in self._layout.places and values[name] and values[name] not in allowed:
+                raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
+
+    def _check_signs(self, side: str, quantity: str, amount: str) -> None:
+        """A sign may repeat the side: units leave with a sale, and cash with a purchase. Others may mark a reversal."""
+        if side == "sell" and quantity[0] == "-" and (self._format.signed or (amount[0] != "-" and amount != "0")):
+            return
+        if side == "buy" and quantity[0] != "-":
+            return
+        column, number = ("quantity", quantity) if quantity[0] == "-" else ("amount", amount)
+        how = ". If every sale is negative, set signed = true in a mapping" * (side == "sell" and column == "quantity")
+        raise BadCell(column, f"{number} is negative{', which may mark a reversal' * bool(side)}{how}")
+
+    def _add(self, group: tuple[str, int, str, bool, bool], number: str) -> None:
+        self._sums[group] = _EXACT.add(self._sums[group], Decimal(number).copy_abs())
+
+
+def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
+    """Return the currency that a code and the units of a number agree on, and -2 if the number is in hundredths."""
+    name, at, register = code.partition("@")
+    if stated := [unit.currencies for unit in units if unit.currencies]:
+        allowed = [name, *(minor for minor, major in MINOR_UNITS.items() if major == name)] if name else stated[0][:1]
+        found = next((each for each in allowed if each and all(each in some for some in stated)), None)
+        if found is None:
+            shown = " and ".join(" or ".join(filter(None, some[:3])) for some in stated)
+            raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
+        name = found
+    return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
+
+
+def _shifted(number: str, power: int) -> str:
+    return _plain(_EXACT.scaleb(Decimal(number), power)) if power else number
+
+
+def _plain(number: Decimal) -> str:
+    return f"{number.normalize(_EXACT):f}"
+
+
+def _at(row: Sequence[Cell], at: int) -> Cell:
+    return row[at] if at < len(row) else ""
+
+
+def _says_cancelled(cell: Cell) -> bool:
+    return isinstance(cell, str) and CANCELLATIONS.match(cell) is not None
+
+
+def is_number(cell: Cell) -> bool:
+    if not isinstance(cell, str):
+        return cell[0] != "date"  # A fault may be a formula.
+    return re.fullmatch(r"\W*\d[\d\W]*", cell) is not None
+
+
+def _has_date(filled: dict[str, Cell]) -> bool:
+    """A count such as ``3 trades`` may stand in a date's column."""
+    cells = [filled[name] for name in ("trade_date", "settlement_date") if name in filled]
+    return any(cell[0] == "date" or len(re.findall(r"\d+", text_in(cell))) > 1 for cell in cells)

@@ -1,0 +1,279 @@
+"""The English, German and Chinese words of back-office files: headers, sides, actions, currencies and units.
+
+A word with two meanings is left out, so that it is refused and a mapping decides: C is Cancel in one system and Correct
+in another, and M is a thousand on one desk and a million on the next.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from p2pledger.primitives.text.saved_tables import folded
+from p2pledger.primitives.text.typed_text import narrow
+
+DESCRIBES: Final = "describes"
+"""The meaning of a column that can change no amount, date or owner."""
+CHARGE: Final = "charge"
+"""The meaning of a column of fees or interest, which a net amount includes."""
+AMEND: Final = "amend"
+CANCEL: Final = "cancel"
+VOID: Final = "void"
+"""Like ``CANCEL``, but the trade need not have been imported."""
+
+_UMLAUTS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
+
+
+def key_of(word: str) -> str:
+    """Return a word without letter case, spaces and punctuation. A text of signs alone stays as it is."""
+    return folded(word).translate(_UMLAUTS) or word.strip()
+
+
+def _words(**meanings: str) -> Mapping[str, str]:
+    return {key_of(word): meaning for meaning, words in meanings.items() for word in words.split(",")}
+
+
+def _headers(**meanings: str) -> Mapping[str, tuple[str, bool]]:
+    """Return each header's meaning, and whether it is a first choice.
+
+    The headers after a bar are second choices: they only describe if the table also has a first choice.
+    """
+    return {
+        key_of(word): (meaning, not rank)
+        for meaning, ranks in meanings.items()
+        for rank, words in enumerate(ranks.split("|"))
+        for word in words.split(",")
+    }
+
+
+_ISIN: Final = "ISIN, ISIN code, security ISIN, ISIN-Nr, ISIN代码, ISIN编码"
+_INSTRUMENT: Final = (
+    "instrument, security, security id, security code, asset, Wertpapier, Gattung, 证券代码, 债券代码, 股票代码, 证券"
+)
+_QUANTITY: Final = (
+    "quantity, qty, nominal, nominal amount, nominal value, face, face value, face amount, par amount, shares, units, "
+    "number of shares, no of shares, Stück, Stk, Stückzahl, Anzahl, Menge, Nominale, Nennwert, Nominalbetrag, "
+    "Stück/Nominal, Stück/Nominale, Nominal/Stück, Nominale/Stück, 数量, 成交数量, 交易数量, 股数, 券面总额, 面额"
+)
+_CURRENCY: Final = "currency, ccy, cur, curr, currency code, Währung, Whg, Whrg, 币种, 货币, 币别"
+_REGISTER: Final = "register, CSD, depository, place of settlement, PSET, Lagerstelle, 登记机构, 托管机构"
+_PRICE: Final = (
+    "price, px, unit price, trade price, clean price, Kurs, Preis, Ausführungskurs, "
+    "价格, 成交价格, 成交价, 成交均价, 净价"
+)
+_REMARKS: Final = (
+    "#, no, nr, row, line, lfd Nr, Pos, 序号, comment, comments, remark, remarks, note, notes, narrative, description, "
+    "Bemerkung, Bemerkungen, Kommentar, Notiz, Anmerkung, Beschreibung, 备注, 说明, 摘要"
+)
+_ABOUT_SECURITY: Final = (
+    "ticker, symbol, SEDOL, CUSIP, WKN, CFI, asset class, security type, sector, coupon, maturity, maturity date, "
+    "Kupon, Fälligkeit, 到期日, 票面利率, 证券类别"
+)
+_SECURITY_NAME: Final = (
+    "name, security name, instrument name, security description, Bezeichnung, Wertpapiername, Wertpapierbezeichnung, "
+    "Gattungsbezeichnung, 名称, 证券名称, 证券简称, 债券名称, 债券简称, 股票名称"
+)
+
+HEADERS: Final = {
+    "parties": _headers(
+        name="name, legal name, party, party name, firm, company, Firma, Firmenname, 名称, 机构名称, 参与者名称",
+        roles="roles, role, Rolle, Rollen, 角色",
+        country="country, country code, Land, Ländercode, Sitzland, 国家, 国家代码, 国别",
+        lei="LEI, LEI code, legal entity identifier, LEI编码",
+        sponsor="sponsor, 保荐机构",
+        public_key="public key, öffentlicher Schlüssel, 公钥",
+        describes=f"{_REMARKS}, address, city, contact, email, phone, BIC, Adresse, Ort, Telefon, 地址, 联系人, 电话",
+    ),
+    "instruments": _headers(
+        instrument=f"{_ISIN} | {_INSTRUMENT}",
+        register=_REGISTER,
+        name=_SECURITY_NAME,
+        issuer="issuer, Emittent, 发行人",
+        decimals="decimals, decimal places, Nachkommastellen, Dezimalstellen, 小数位数",
+        describes=f"{_REMARKS}, {_ABOUT_SECURITY}",
+    ),
+    "holdings": _headers(
+        party="party, holder, owner, account, firm, Inhaber, Depot, Konto, 持有人, 账户, 账户名称",
+        instrument=f"{_ISIN} | {_INSTRUMENT}",
+        quantity=f"{_QUANTITY}, balance, opening balance, position, holding, Bestand, Anfangsbestand, Saldo, "
+        "余额, 期初余额, 持仓数量, 持有数量",
+        register=_REGISTER,
+        describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, {_PRICE}, market value, book value, as of, "
+        "as of date, Kurswert, Marktwert, Stichtag, 市值",
+    ),
+    "trades": _headers(
+        reference="reference, ref, trade ref, trade reference, trade id, trade no, trade number, our ref, "
+        "our reference, deal id, deal no, deal ref, ticket, ticket no, transaction id, transaction ref, Referenz, "
+        "Referenznummer, Referenz-Nr, Ref-Nr, Geschäftsnummer, Geschäfts-Nr, Geschäftsreferenz, Belegnummer, Beleg-Nr, "
+        "Abrechnungsnummer, 成交编号, 交易编号, 成交序号, 流水号, 交易流水号, 业务编号, 参考号 "
+        "| id, order id, order no, Auftragsnummer, Auftrags-Nr, Ordernummer, 编号, 合同编号, 委托编号",
+        trade_date="trade date, trade dt, trade day, deal date, transaction date, execution date, T/D, Handelstag, "
+        "Handelsdatum, Schlusstag, Geschäftstag, Abschlussdatum, Abschlusstag, Ausführungstag, 成交日期, 交易日期, "
+        "交易日, 成交日 | date, time, trade time, execution time, executed at, timestamp, Datum, Uhrzeit, Handelszeit, "
+        "Ausführungszeit, 日期, 成交时间, 交易时间",
+        settlement_date="settlement date, settle date, settle dt, sett date, settlement day, value date, S/D, ISD, "
+        "intended settlement date, Valuta, Valutatag, Valutadatum, Wertstellung, Erfüllungstag, Abwicklungstag, "
+        "Abwicklungsdatum, 结算日期, 结算日, 交收日期, 交收日, 交割日期, 交割日",
+        seller="seller, seller name, selling party, deliverer, Verkäufer, 卖方, 卖出方, 卖方名称",
+        buyer="buyer, buyer name, buying party, receiver, Käufer, 买方, 买入方, 买方名称",
+        side="side, buy/sell, B/S, direction, type, trade type, transaction type, Kauf/Verkauf, K/V, Geschäftsart, "
+        "Richtung, Seite, 买卖方向, 交易方向, 方向, 买卖, 买/卖, 买卖标志, 买卖类别",
+        party="party, firm, our firm, entity, legal entity, account, portfolio, fund, Mandant, Depot, Konto, Fonds, "
+        "本方, 本方名称, 本方机构, 我方, 账户, 账户名称",
+        counterparty="counterparty, counterparty name, cpty, cpty name, ctpy, contra, Kontrahent, Gegenpartei, "
+        "Handelspartner, 对手方, 交易对手, 交易对手方, 对手方名称, 对方机构",
+        instrument=f"{_ISIN} | {_INSTRUMENT}",
+        register=_REGISTER,
+        quantity=_QUANTITY,
+        price=_PRICE,
+        amount="net amount, net amt, net consideration, net proceeds, net money, settlement amount, settle amount, "
+        "ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, 结算金额, 交收金额, 清算金额, 发生金额 "
+        "| amount, amt, consideration, cash amount, total amount, gross amount, gross consideration, Betrag, "
+        "Gegenwert, Kurswert, Bruttobetrag, 金额, 成交金额, 交易金额",
+        currency=f"{_CURRENCY}, settlement currency, settlement ccy, settle ccy, Abrechnungswährung, 结算币种",
+        calendar="calendar, Kalender, 日历",
+        action="action, Aktion, 操作, 操作类型",
+        status="status, trade status, 状态, 成交状态, 交易状态",
+        cancelled="cancelled, canceled, cancel flag, Storno, storniert, Stornokennzeichen, 撤销标志, 是否撤销",
+        replaces="replaces, original reference, original ref, orig ref, original trade id, previous reference, "
+        "Ursprungsreferenz, Originalreferenz, ersetzt, 原成交编号, 原交易编号, 原编号",
+        charge="accrued, accrued interest, commission, comm, brokerage, fee, fees, charges, tax, stamp duty, levy, "
+        "Stückzinsen, Provision, Courtage, Gebühr, Gebühren, Spesen, Steuer, Steuern, 应计利息, 应计利息总额, 佣金, "
+        "手续费, 印花税, 过户费, 费用",
+        describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, trader, desk, strategy, venue, exchange, market, "
+        "MIC, yield, dirty price, their ref, counterparty ref, entered by, Händler, Börse, Handelsplatz, Börsenplatz, "
+        "Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率, 全价",
+    ),
+}
+"""By table: the key of a header -> its meaning, and whether it is a first choice."""
+
+_ACTIONS: Final = _words(
+    new="new, N, NEWM, NEWT, add, live, active, open, booked, confirmed, affirmed, matched, executed, filled, done, "
+    "pending, settled, OK, neu, aktiv, offen, gebucht, bestätigt, ausgeführt, abgerechnet, abgewickelt, "
+    "新增, 新建, 正常, 有效, 成交, 已成, 已成交, 已确认, 待结算, 已结算, 待交收, 已交收",
+    amend="amend, amended, amendment, AMND, correct, corrected, correction, CORR, modify, modified, replace, rebook, "
+    "rebooked, Korrektur, korrigiert, Änderung, geändert, Berichtigung, 更正, 已更正, 修改, 已修改, 更改",
+    cancel="cancel, cancellation, CANC, CXL, delete, Storno, Stornierung, stornieren, 撤销, 取消, 冲正",
+    void="void, voided, cancelled, canceled, deleted, storniert, gelöscht, 已撤销, 已撤, 已取消, 作废, 已作废",
+)
+WORDS: Final = {
+    "side": _words(
+        buy="buy, B, BUYI, bought, purchase, Kauf, K, Ankauf, 买, 买入, 买进, 证券买入",
+        sell="sell, S, sold, sale, Verkauf, V, 卖, 卖出, 证券卖出",
+    ),
+    "action": _ACTIONS,
+    "status": _ACTIONS,
+    "cancelled": _words(new="no, N, false, 0, nein, 否", void="yes, Y, X, true, 1, ja, J, Storno, storniert, 是"),
+}
+"""By column: the key of a word -> its meaning."""
+
+MINOR_UNITS: Final = {"GBp": "GBP", "ZAc": "ZAR", "ILa": "ILS", "USd": "USD", "USc": "USD", "EUr": "EUR", "EUc": "EUR"}
+"""A hundredth of a currency, as market data write it -> that currency."""
+CURRENCY_NAMES: Final = {
+    "GBX": "GBp",
+    "PENCE": "GBp",
+    "ZAC": "ZAc",
+    "ILA": "ILa",
+    "USX": "USd",
+    "EUX": "EUr",
+    "€": "EUR",
+    "EURO": "EUR",
+    "欧元": "EUR",
+    "£": "GBP",
+    "英镑": "GBP",
+    "US$": "USD",
+    "美元": "USD",
+    "RMB": "CNY",
+    "人民币": "CNY",
+    "HK$": "HKD",
+    "港币": "HKD",
+    "港元": "HKD",
+    "日元": "JPY",
+}
+_SYMBOLS: Final = {
+    "$": ("", "USD", "AUD", "CAD", "HKD", "MXN", "NZD", "SGD", "TWD"),
+    "¥": ("", "CNY", "CNH", "JPY"),
+    "元": ("CNY", "CNH", "HKD", "TWD", "USD", "EUR", "JPY"),
+    "人民币元": ("CNY", "CNH"),
+    "P": ("GBp",),
+}
+_POWERS: Final = _words(
+    **{"3": "000, 000s, k, thousand, thousands, Tsd, Tausend, 千", "4": "万", "8": "亿"},
+    **{"6": "mm, mn, mio, million, millions, Millionen, 百万", "7": "千万", "9": "bn, billion, billions, Mrd"},
+)
+_FILLERS: Final = _words(
+    count="in, of, Stk, St, Stück, Nom, nominal, shares, shs, units, pcs, 股, 张, 份",
+)
+_TOKEN: Final = re.compile(r"[百千]?万|[千亿]|[^\s.,'/百千万亿€£$¥]+\$?|[^\s.,'/]")
+LOTS: Final = re.compile(r"\blots?\b|\bcontracts\b|\bKontrakte\b|手(?![方续])", re.IGNORECASE)
+SCALED: Final = re.compile(
+    r"[百千万亿](?:元|股|张|份|美元|港元|欧元)|单位\W*[百千万亿手]|(?-i:\bT(?:EUR|USD|CHF)\b)|\bT€|(?<![\d,.])['€£$]000|\b000s\b"
+    r"|(?:\bin|\b(?-i:[A-Z]{3})|[(€£$]) ?(?:thousands?|millions?|billions?|Tsd|Tausend|Mio|Millionen|Mrd|mn|bn)\b"
+    r"|\bin (?:pence|cents?|lots|(?-i:GBp|GBX))\b",
+    re.IGNORECASE,
+)
+"""In a title or a note: it says that the numbers count something else than whole units."""
+MONEY: Final = re.compile(r"[元€£$]|\b[A-Z]{3,4}\b|(?i:amount|betr[aä]g|pence|cent)")
+NOMINAL: Final = re.compile(r"nominal|face|\bpar\b|nennwert|面", re.IGNORECASE)
+"""In the header of a quantity: it counts money."""
+CANCELLATIONS: Final = re.compile(r"\bcancel|\bvoid(?:ed)?\b|\bstorn|已?(?:撤销|作废|冲正)", re.IGNORECASE)
+"""In a title, a sheet's name or a remark: the rows may be no new trades."""
+TOTAL: Final = re.compile(
+    r"(?P<part>\bsub-? ?totals?\b|zwischensumme|übertrag|小计)"
+    r"|\b(?:grand )?totals?\b|\bsum\b|\b(?:gesamt|end)?(?:summe|ergebnis)\b|\b(?:ins)?gesamt\b|[合总共] *计|汇总",
+    re.IGNORECASE,
+)
+UTC_OFFSETS: Final = {
+    "Z": 0,
+    "UTC": 0,
+    "GMT": 0,
+    "BST": 1,
+    "CET": 1,
+    "MEZ": 1,
+    "CEST": 2,
+    "MESZ": 2,
+    "EST": -5,
+    "EDT": -4,
+    "HKT": 8,
+    "SGT": 8,
+    "JST": 9,
+}
+"""In hours. CST and IST each name several zones."""
+
+
+class Unit(NamedTuple):
+    """What a header or a cell says of a number: the currencies that it may be in, and a power of ten to multiply by.
+
+    The first currency applies if nothing else names one; it is "" for a sign that several share.
+    """
+
+    currencies: tuple[str, ...] = ()
+    power: int = 0
+
+
+NO_UNIT: Final = Unit()
+
+
+@lru_cache(maxsize=256)
+def unit_of(text: str) -> Unit | None:
+    """Return the unit of a text such as ``EUR``, ``in Mio. €`` or ``万元``; None if it is not known."""
+    currencies: list[tuple[str, ...]] = []
+    powers: list[int] = []
+    if LOTS.search(text):
+        return None
+    for token in _TOKEN.findall(re.sub(r"\bT(?=EUR|USD|CHF|€)", "Tsd ", narrow(text))):
+        if power := _POWERS.get(key_of(token)):
+            powers.append(int(power))
+        elif token in MINOR_UNITS or token.upper() in CURRENCY_NAMES:
+            currencies.append((token if token in MINOR_UNITS else CURRENCY_NAMES[token.upper()],))
+        elif token.upper() in _SYMBOLS:
+            currencies.append(_SYMBOLS[token.upper()])
+        elif key_of(token) in _FILLERS:
+            continue
+        elif re.fullmatch("[A-Z]{3}", token):
+            currencies.append((token,))
+        else:
+            return None
+    return None if currencies[1:] or powers[1:] else Unit(currencies[0] if currencies else (), sum(powers))
