@@ -13,6 +13,10 @@ The blocks show which steps are done: a public payment by its salt, and one in n
 derive from the collection, so a crash or the loss of the store repeats none of them. Each income and each collection
 fails and is retried on its own.
 
+Who was paid in notes is known only to the keys that collected. A successor therefore finishes its predecessor's
+collections only if it has these keys. It pays nothing of a collection whose notes it reads differently than the
+collector did, because it would not recognise the earlier payments.
+
 Under rules version 5 the money must pass through the keeper's own account. It is left in the pool while a debt or a
 regulatory order could take it there.
 """
@@ -58,6 +62,7 @@ _LOG: Final = logging.getLogger("p2pledger.keeper")
 _FIRST_RETRY_S: Final = 2.0
 _MAX_RETRY_S: Final = 120.0
 """The longest pause after a failure. A refused transaction costs its fee too."""
+_HELD_AT: Final = "made_ms < ?2 AND (spent_ms IS NULL OR spent_ms >= ?2)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,12 +76,20 @@ class _Collection:
     in_notes: bool
     payer: bytes
     """The account that has the money: the pool's, or the keeper's if it was collected under rules version 5."""
+    collector: bytes
+    """The keeper that collected it."""
+    unread: int | None
+    """The number of entitled notes that the collector could not read; None under rules version 5."""
 
     def salt(self, claimant: bytes = b"") -> bytes:
         return ((PASSED_ON if pooled_asset(self.payer) else b"") + sha256(self.id + claimant).digest())[:16]
 
     def reference(self, account: bytes = b"") -> str:
         return f"income {(self.id + account).hex()}"
+
+    def is_public(self, claimant: _Claimant) -> bool:
+        """The keeper lodges no tickets, a pool receives no notes, and an opened note is public already."""
+        return bool(claimant.note or claimant.account == self.collector or pooled_asset(claimant.account))
 
 
 class _Claimant(NamedTuple):
@@ -102,12 +115,13 @@ class Distributor:
             for line in pool.income:
                 if line.action != collected_id(line.money):
                     await self._try(asset, line.action, partial(self._collect, asset, line.action))
-        query = (
-            "SELECT id, asset, money, amount, record_ms, in_notes, id IN segregated FROM collections ORDER BY height"
+        rows = self._db.execute(
+            "SELECT id, asset, money, amount, record_ms, in_notes, collector, unread"
+            " FROM collections LEFT JOIN segregated ON id = collection ORDER BY height"
         )
-        for identifier, asset, money, amount, record_ms, in_notes, is_segregated in self._db.execute(query).fetchall():
-            payer = pool_account(asset) if is_segregated else self._keeper.account
-            terms = int.from_bytes(amount, "big"), record_ms, bool(in_notes), payer
+        for identifier, asset, money, amount, record_ms, in_notes, collector, unread in rows.fetchall():
+            payer = pool_account(asset) if collector else self._keeper.account
+            terms = int.from_bytes(amount, "big"), record_ms, bool(in_notes), payer, collector or payer, unread
             await self._try(asset, identifier, partial(self._distribute, _Collection(identifier, asset, money, *terms)))
 
     async def _try(self, asset: bytes, subject: bytes, step: Callable[[], Awaitable[None]]) -> None:
@@ -132,6 +146,7 @@ class Distributor:
                 return
             record_ms = 0 if line.is_redemption else line.record_ms
             units, hidden = self._units(asset, record_ms, b"")
+            unread = self._count_unread(asset, record_ms, b"")
         payer = await self._safe_account(asset, line.money)
         if not units or (hidden and payer == keeper.account):
             raise _by_hand("the notes are unknown")
@@ -142,7 +157,7 @@ class Distributor:
             raise _by_hand("the register may lack some of the redeemed notes")
         operation = PayPoolIncome(keeper.account, asset, action, line.money, line.left, payer)
         way = IN_NOTES if self._has_open_pool(line.money) else IN_PUBLIC
-        (await keeper.transact([operation], way + record_ms.to_bytes(8, "big"))).check()
+        (await keeper.transact([operation], way + unread.to_bytes(2, "big") + record_ms.to_bytes(6, "big"))).check()
 
     async def _safe_account(self, asset: bytes, money: bytes) -> bytes:
         """Return the account into which a pool's income is collected. Raises InvalidInput if it could be lost there."""
@@ -180,6 +195,12 @@ class Distributor:
             operation = RedeemNotes(pool.asset, tuple(note for note, _ in part), total, blinder)
             (await self._keeper.transact([operation])).check()
 
+    def _count_unread(self, asset: bytes, record_ms: int, collection: bytes) -> int:
+        """Return how many of the notes that ``_units`` counts are sealed to a key that is not here, in 16 bits."""
+        entitled = _HELD_AT if record_ms else "redeemed_in = ?2"
+        query = f"SELECT count(*) FROM notes WHERE asset = ?1 AND contents IS NULL AND {entitled}"
+        return min(int(self._db.execute(query, [asset, record_ms or collection]).fetchone()[0]), 0xFFFF)
+
     def _units(self, asset: bytes, record_ms: int, collection: bytes) -> tuple[Counter[_Claimant], int]:
         """Return the units of each claimant at a record time or in a redemption, and the units of unknown owners.
 
@@ -187,7 +208,7 @@ class Distributor:
         """
         query, hidden = "SELECT id, account, amount, contents IS NULL, spent_ms FROM notes WHERE asset = ?1 AND ", 0
         if record_ms:
-            query += "made_ms < ?2 AND (spent_ms IS NULL OR spent_ms >= ?2)"
+            query += _HELD_AT
             gap = "SELECT 1 FROM gaps WHERE asset = ?1 AND from_ms < ?2 AND ?2 <= to_ms"
             if self._db.execute(gap, [asset, record_ms]).fetchone():
                 raise _by_hand("the register has a gap at the record date")
@@ -209,7 +230,17 @@ class Distributor:
 
     async def _distribute(self, collection: _Collection) -> None:
         if not self._has_sent(collection.salt()):
-            await self._pay_all(collection)
+            async with self._keeper.current():
+                unread = self._count_unread(collection.asset, collection.record_ms, collection.id)
+            if collection.unread in (None, unread):
+                await self._pay_all(collection)
+            else:
+                _LOG.warning(
+                    "the income of %s that transaction %s collected is not resumed: it was shared with other keys than"
+                    " are here. Rebuild the store with the collector's keys, or pay any unpaid holders by hand",
+                    asset_text(collection.asset),
+                    collection.id.hex(),
+                )
         with self._db:
             self._db.execute("DELETE FROM collections WHERE id = ?", [collection.id])
             self._db.execute("DELETE FROM segregated WHERE collection = ?", [collection.id])
@@ -223,8 +254,7 @@ class Distributor:
             shares = +Counter({each: collection.amount * held // total for each, held in units.items()})
             rest = collection.amount - shares.total()
             owed = {each: share for each, share in shares.items() if each.account != collection.payer}
-            # The keeper lodges no tickets, a pool receives no notes, and an opened note is public already.
-            secret = Counter({each: share for each, share in owed.items() if not self._is_public(each)})
+            secret = Counter({each: share for each, share in owed.items() if not collection.is_public(each)})
             in_notes = collection.in_notes and self._has_open_pool(money)
             unpaid = [each for each, share in owed.items() if not self._is_paid(collection, each, share)]
             has_entered = self._is_paid(collection, _Claimant(b""), secret.total())
@@ -256,9 +286,6 @@ class Distributor:
         if rest and issuer != collection.payer and not self._has_sent(paid_by_hand(collection.id, issuer)):
             await self._send(collection, issuer, rest, collection.salt())
         _LOG.info("the income of %s is paid to %d holders", asset_text(collection.asset), len(owed))
-
-    def _is_public(self, claimant: _Claimant) -> bool:
-        return bool(claimant.note or claimant.account == self._keeper.account or pooled_asset(claimant.account))
 
     def _has_open_pool(self, money: bytes) -> bool:
         pool = self._keeper.register.all_pools.get(money)

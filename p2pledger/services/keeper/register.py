@@ -6,7 +6,7 @@ with the ledger's, and a difference is repaired from the list of notes. Such a r
 the register cannot say who held what.
 
 A successor cannot read the notes of its predecessor. The register learns such a note when it is withdrawn or seized,
-and until then knows only the sum of all of them.
+and until then knows only the sum of all of them. A register that is rebuilt with the predecessor's keys reads them all.
 
 Only lodged tickets and undecided attempts are not on the ledger. Wallets lodge new tickets at their next contact.
 """
@@ -66,7 +66,7 @@ CREATE INDEX IF NOT EXISTS by_ticket ON notes (ticket);
 CREATE TABLE IF NOT EXISTS gaps (asset BLOB, from_ms INTEGER, to_ms INTEGER);
 CREATE TABLE IF NOT EXISTS collections (
     id BLOB PRIMARY KEY, asset BLOB, money BLOB, amount BLOB, record_ms INTEGER, in_notes INTEGER, height INTEGER);
-CREATE TABLE IF NOT EXISTS segregated (collection BLOB PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS segregated (collection BLOB PRIMARY KEY, collector BLOB, unread INTEGER);
 CREATE TABLE IF NOT EXISTS own_salts (salt BLOB PRIMARY KEY);
 CREATE TABLE IF NOT EXISTS money_tickets (digest BLOB PRIMARY KEY, money BLOB);
 CREATE TABLE IF NOT EXISTS tickets (
@@ -80,7 +80,8 @@ COMMIT;
 """
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
-"""Begin the salt of a transaction that collects income, and say how it is passed on. The record time follows."""
+"""Begin the salt of a transaction that collects income, and say how it is passed on. Two bytes follow with the number
+of entitled notes that the keeper cannot read, and six with the record time."""
 PASSED_ON: Final = b"p2pl:"
 """Begins the salt of the service's payments from a pool's collected income. Any other was made by hand."""
 
@@ -248,9 +249,8 @@ class Register:
     def _apply(self, transaction: Transaction, code: int, height: int, time_ms: int) -> None:
         identifier, number, is_own = transaction.id, 0, transaction.fee_payer == self._account
         is_public = not any(isinstance(each, CONFIDENTIAL_OPERATIONS) for each in transaction.operations)
-        if is_own and (is_public or isinstance(transaction.operations[0], PayPoolIncome)):
-            if code == Reason.OK:  # Anybody can name the keeper in an unauthorised one.
-                self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [transaction.salt])
+        if is_own and is_public and code == Reason.OK:  # Anybody can name the keeper in an unauthorised one.
+            self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [transaction.salt])
         for operation in transaction.operations:
             first, number = number, number + 2 * isinstance(operation, LegOperation)
             if isinstance(operation, LegOperation) and not code and operation.asset in self._moneys():
@@ -278,20 +278,23 @@ class Register:
                 self._spend(asset, operation.notes, time_ms)
                 self.db.executemany("UPDATE notes SET redeemed_in = x'' WHERE id = ?", [[n] for n in operation.notes])
             elif isinstance(operation, PayPoolIncome):
-                self._pass_on(identifier, transaction.salt if is_own else b"", operation, height)
+                self._pass_on(identifier, transaction.salt, operation, height)
 
     def _pass_on(self, identifier: bytes, salt: bytes, operation: PayPoolIncome, height: int) -> None:
-        """Record a collection, or a payment by hand. ``salt`` is empty unless the keeper sent the transaction."""
+        """Record a collection or a payment, also of a predecessor unless it collected into its own account."""
         asset, money = operation.asset, operation.money
-        if salt[:8] in (IN_NOTES, IN_PUBLIC):
-            record_ms, in_notes = int.from_bytes(salt[8:], "big"), salt[:8] == IN_NOTES
+        is_segregated = operation.target == pool_account(asset)
+        self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [salt])
+        if salt[:8] in (IN_NOTES, IN_PUBLIC) and (is_segregated or operation.target == self._account):
+            record_ms, in_notes = int.from_bytes(salt[10:], "big"), salt[:8] == IN_NOTES
             row = identifier, asset, money, stored(operation.amount), record_ms, in_notes, height
             self.db.execute("INSERT OR IGNORE INTO collections VALUES (?, ?, ?, ?, ?, ?, ?)", row)
-            if operation.target == pool_account(asset):
-                self.db.execute("INSERT OR IGNORE INTO segregated VALUES (?)", [identifier])
+            if is_segregated:
+                terms = identifier, operation.by, int.from_bytes(salt[8:10], "big")
+                self.db.execute("INSERT OR IGNORE INTO segregated VALUES (?, ?, ?)", terms)
         elif operation.action == collected_id(money) and not salt.startswith(PASSED_ON):
             # Collections of rules version 5 are in the keeper's account, so this payment is no part of them.
-            query = "SELECT id FROM collections WHERE asset = ? AND money = ? AND id IN segregated"
+            query = "SELECT id FROM collections JOIN segregated ON id = collection WHERE asset = ? AND money = ?"
             open_ones = self.db.execute(query, [asset, money])
             marks = [[paid_by_hand(collection, operation.target)] for (collection,) in open_ones]
             self.db.executemany("INSERT OR IGNORE INTO own_salts VALUES (?)", marks)

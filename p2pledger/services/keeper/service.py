@@ -142,6 +142,9 @@ class _Service:
                     _LOG.warning("wallets cannot find the pool of %s: %s", asset_text(pool.asset), Refused(outcome))
                     self._retry_at[pool.asset] = trio.current_time() + _MAX_RETRY_S
                     continue
+                if not pool.has_keeper_key:
+                    taken = "the pool of %s had another keeper: to finish its distributions, add its keys and delete %s"
+                    _LOG.warning(taken, asset_text(pool.asset), self._settings.store)
                 _LOG.info("serving the pool of %s at %s", asset_text(pool.asset), address)
             self._published.add(pool.asset)
 

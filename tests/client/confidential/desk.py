@@ -46,10 +46,11 @@ class Desk:
     async def held(self, party: str, asset: str):
         return (await self.own(party).holdings(party, confidential=True)).get(asset, 0)
 
-    async def start(self, keeper: str, **settings) -> None:
+    async def start(self, keeper: str, *predecessors: str, **settings) -> None:
         cluster, scope, ended = self.cluster, trio.CancelScope(), trio.Event()
         node = keeper if keeper in cluster.nodes else ""
-        store, keys = cluster.directory / "keepers" / keeper, [cluster.consortium.keypair(keeper)]
+        store = cluster.directory / "keepers" / keeper
+        keys = [cluster.consortium.keypair(each) for each in (keeper, *predecessors)]
         given = Settings(
             self.account(keeper), keys, store, is_own_node=bool(node), ahead_ms=lambda: cluster.ahead_ms, **settings
         )

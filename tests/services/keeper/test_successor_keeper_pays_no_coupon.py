@@ -7,11 +7,13 @@ import time
 
 import pytest
 
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
 from p2pledger.primitives.market.confidential import collected_id
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.services.keeper.income import Distributor
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
 from tests.services.keeper.test_income import cash, eventually, logged
 
@@ -88,3 +90,42 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
         await desk.start("CSDC")
         await logged(caplog, "is paid to 2 holders")
         assert (sum(await cash(desk, A)), sum(await cash(desk, B)) - before) == (67, 33)
+
+
+@pytest.mark.parametrize("in_notes", [True, False])
+async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_keys(monkeypatch, caplog, in_notes):
+    caplog.set_level("INFO", "p2pledger.keeper")
+    async with open_desk(BOND, *[CNY] * in_notes) as desk:
+        ledger, send = desk.ledger, Distributor._send
+        for party, kept in ((A, 100), (B, 0)):
+            (await ledger.do("redeem", asset=BOND, source=party, amount=10**6 - kept)).check()
+        (await ledger.enter_pool(A, BOND, 100)).check()
+        await ledger.lodge_tickets(B, BOND)
+        (await ledger.transfer(A, B, BOND, 33, confidential=True)).check()
+        if in_notes:
+            await ledger.lodge_tickets(A, CNY)
+
+        async def gains():
+            return [sum(await cash(desk, each)) for each in (A, B)]
+
+        async def send_except_to_b(self, collection, target, *more):
+            if target == desk.account(B):
+                raise InvalidInput("the keeper is interrupted")
+            await send(self, collection, target, *more)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(Distributor, "_send", send_except_to_b)
+            await pay_coupon(desk)
+            await logged(caplog, "1 of 2 holders are not paid yet")
+            await desk.stop("CCDC")
+        await enact(desk, ExpelMember(desk.account("CCDC")), NameSuccessor(desk.account("CCDC"), desk.account("CSDC")))
+        if in_notes:
+            await ledger.lodge_tickets(B, CNY)
+        await desk.start("CSDC")
+        await logged(caplog, "is not resumed")
+        assert "had another keeper" in caplog.text
+        assert await gains() == [67, 0]
+        await desk.stop("CSDC", loses_files=True)
+        await desk.start("CSDC", "CCDC")
+        await logged(caplog, "is paid to 2 holders")
+        assert [await cash(desk, each) for each in (A, B)] == [(x, 0) if in_notes else (0, x) for x in (67, 33)]
