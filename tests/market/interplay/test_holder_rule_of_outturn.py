@@ -188,6 +188,19 @@ def test_a_buyer_that_could_not_hold_the_old_security_gets_no_outturn() -> None:
     world.refuse("ineligible", FulfilEscrow(opening.id), "bob", rule=state(world, trade).rule)
 
 
+@pytest.mark.parametrize("action", ACTIONS)
+def test_a_creditor_that_could_not_be_paid_in_the_old_security_meets_the_outturns_rules(action) -> None:
+    world = market()
+    world.do(SetHolderRules(CSDC, SHARE, required=("qualified",)), "csdc")
+    owed(world, (ALICE, BOB, 100), asset=SHARE)
+    reorganise(world, ACTIONS[action][0])
+    world.pass_days(1)
+    assert (world.free("bob", SHARE), world.free("bob", NEW_SHARE)) == (0, 0)
+    world.do(SetHolderRules(CSDC, NEW_SHARE), "csdc")
+    world.pass_days(1)
+    assert (world.free("bob", SHARE), world.free("bob", NEW_SHARE)) == (0, 100)
+
+
 def test_a_split_does_not_take_a_trade_over_a_permissions_amount() -> None:
     world = market()
     limit = SetPermission(

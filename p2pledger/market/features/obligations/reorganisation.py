@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.debts import Collection, collect_at, collection_id, reserve
+from p2pledger.market.conditions.holders import require_entitled
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.valuation import owed_for
 from p2pledger.market.feature import Follower, Stage
@@ -35,10 +36,20 @@ def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row:
 def convert_debt(books: Books, place: BlockContext, change: Change, identifier: bytes, row: Obligation) -> None:
     """Replace an obligation by those that ``owed_for`` gives."""
     outturn = owed_for(books, place, change, row.amount, row.creditor)
+    is_exempt = row.is_outturn or _is_entitled(books, place, row)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
     for asset, amount in outturn.items():
         terms = row.cause, row.reference, row.customer
-        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures, is_outturn=True)
+        owe(books, place, row.debtor, row.creditor, asset, amount, *terms, secures=row.secures, is_outturn=is_exempt)
+
+
+def _is_entitled(books: Books, place: BlockContext, row: Obligation) -> bool:
+    """A creditor that may not hold the old asset is not exempt from the holder rules of its outturns."""
+    try:
+        require_entitled(books, place, row.asset, row.debtor, row.creditor)
+    except Refused:
+        return False
+    return True
 
 
 def _restart_queue(books: Books, place: BlockContext, change: Change, key: bytes, row: Collection) -> None:

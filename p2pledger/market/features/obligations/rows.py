@@ -200,8 +200,9 @@ def owe(
         books.put(OwedTo, OwedTo.key(creditor, asset, identifier), OwedTo())
     else:
         row = claim_income(books, place, identifier, row)
-    if is_outturn and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-        row = replace(row, is_outturn=True, since_ms=min(row.since_ms, old_units_until_ms(books, asset, place.time_ms)))
+    if (is_outturn or books.is_reorganising) and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        since_ms = min(row.since_ms, old_units_until_ms(books, asset, place.time_ms))
+        row = replace(row, is_outturn=row.is_outturn or is_outturn, since_ms=since_ms)
     _change_amount(books, identifier, row, amount)
     reserve(books, debtor, asset)
     # Unlike ``wake``, this moves the task behind the next batch of a corporate action, whose holders rank equally.
