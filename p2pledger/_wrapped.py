@@ -14,7 +14,8 @@ METHODS = {
             "sign_posted decline deploy_program call_program draft_program_call read_program trace_program "
             "trace_program_run program programs program_runs program_events verify_program publish_price "
             "reorganisation outturns restrictions sale sales draft draft_of sign submit recovery books book depth "
-            "trading_orders trading_order buy sell replace_trading_order cancel_trading_order",
+            "trading_orders trading_order buy sell replace_trading_order cancel_trading_order "
+            "cancel_trading_orders",
     },
     "Client": {
         "p2pledger.client.api.client:Client":
@@ -181,6 +182,7 @@ if TYPE_CHECKING:
         sell = _waits(Ledger.sell)
         replace_trading_order = _waits(Ledger.replace_trading_order)
         cancel_trading_order = _waits(Ledger.cancel_trading_order)
+        cancel_trading_orders = _waits(Ledger.cancel_trading_orders)
 
     class AwaitedLedger:
         transfer = _awaits(Ledger.transfer)
@@ -247,6 +249,7 @@ if TYPE_CHECKING:
         sell = _awaits(Ledger.sell)
         replace_trading_order = _awaits(Ledger.replace_trading_order)
         cancel_trading_order = _awaits(Ledger.cancel_trading_order)
+        cancel_trading_orders = _awaits(Ledger.cancel_trading_orders)
 
     class BlockingClient:
         before_submit = _client.before_submit

@@ -91,6 +91,7 @@ _BOOK: Final = _group(
     Entry("sell", "Enter an ask: a limit or market order.", "trading.book_sending:sell"),
     Entry("replace", "Change the terms of a trading order.", "trading.book_sending:replace"),
     Entry("cancel", "Cancel a trading order.", "trading.book_sending:cancel"),
+    Entry("cancel-all", "Cancel all trading orders of a party or a book.", "trading.book_sending:cancel_all"),
     Entry("orders", "List the open trading orders of a party or a book.", "trading.book:orders"),
     Entry("order", "Show a trading order, open or finished.", "trading.book:order"),
     Entry(

@@ -93,6 +93,22 @@ def test_a_venue_and_two_brokers_trade_with_their_own_keys(p2pledger, tmp_path):
         asyncio.run(reprice_and_cancel())
         assert "cancelled: 4.00 of 12.00" in run("broker-2", "book cancel S-1 --by broker-2")
 
+        for line in (
+            "sell broker-2 FUND 1 --price 30",
+            "sell broker-2 FUND 2 --price 31",
+            "buy broker-2 FUND 1 --price 5",
+        ):
+            run("broker-2", f"book {line}")
+        run("VENUE-A", "book phase FUND locked_call")
+        assert run("broker-2", "book cancel-all broker-2", 1).count("was not cancelled: book_closed") == 3
+        run("VENUE-A", "book phase FUND call")
+        assert "Write buy or sell" in run("broker-2", "book cancel-all broker-2 --side both", 2)
+        assert "name a party, a book" in run("broker-2", "book cancel-all", 2)
+        assert "cancelled 2 trading orders" in run("broker-2", "book cancel-all broker-2 --book FUND --side sell")
+        assert [line["side"] for line in rows("VENUE-A", "book orders --book FUND")] == ["buy"]
+        assert len(json.loads(run("VENUE-A", "book cancel-all --book FUND --by VENUE-A --json"))["cancelled"]) == 1
+        assert "cancelled 0 trading orders" in run("broker-2", "book cancel-all broker-2")
+
         as_only("VENUE-A")
         with sync.connect(folder, member="VENUE-A") as ledger:
             book = {"venue": "VENUE-A", "symbol": "KEPT", "security": FUND, "money": CASH, "lot": 100}

@@ -1,6 +1,6 @@
-"""p2pledger book buy, sell, replace, cancel, phase, halt and resume.
+"""p2pledger book buy, sell, replace, cancel, cancel-all, phase, halt and resume.
 
-Each command returns the fields of one operation. ``sends`` adds the options of all sending commands, and sends it.
+Most commands return the fields of one operation. ``sends`` adds the options of all sending commands, and sends it.
 """
 
 from __future__ import annotations
@@ -9,16 +9,19 @@ import inspect
 from collections.abc import Callable
 from dataclasses import asdict
 from functools import wraps
-from typing import Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import typer
 
 from p2pledger.cli.options import SignerArgument, with_signature
-from p2pledger.cli.output import command
-from p2pledger.cli.shared.sending import Sending
+from p2pledger.cli.output import command, counted, emit, say, short_id
+from p2pledger.cli.shared.sending import PlainSending, Sending
 from p2pledger.cli.trading.book import BookArgument, OrderArgument
 from p2pledger.cli.trading.market import send_operation, sending_parameters
 from p2pledger.primitives.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from p2pledger.client.api.outcomes import Outcome
 
 _Fields: TypeAlias = dict[str, Any]
 
@@ -125,6 +128,54 @@ def replace(
 def cancel(order: OrderArgument, by: _ByOption = "") -> _Fields:
     """Cancel the rest of a trading order, and release its money or units."""
     return {"order": order, "by": by}
+
+
+@command
+def cancel_all(
+    who: Annotated[str, typer.Argument(metavar="[WHO]", help="A party or an account.", show_default=False)] = "",
+    book: Annotated[
+        str, typer.Option("--book", metavar="BOOK", help="Only this book; without WHO all its orders, for its venue.")
+    ] = "",
+    side: Annotated[str, typer.Option("--side", metavar="SIDE", help="Only this side: buy or sell.")] = "",
+    by: _ByOption = "",
+    *,
+    sending: PlainSending,
+) -> None:
+    """Cancel all open trading orders of a party or of a book, as 'book orders' lists them.
+
+    Each is a transaction of its own. The exit code is 1 if the ledger refuses any.
+
+    \b
+    Example: p2pledger book cancel-all broker-1 --book BOND --side sell
+    """
+    import trio
+
+    from p2pledger.client.access.connecting import connect
+    from p2pledger.client.access.remote import Remote
+    from p2pledger.primitives.reasons import Reason
+
+    member = Remote(sending.directory).if_here(by or who) if by or who else ""
+
+    async def run() -> dict[str, Outcome]:
+        async with connect(sending.directory, member=member, node=sending.node) as ledger:
+            return await ledger.cancel_trading_orders(who, book=book, side=side, by=by, timeout_s=sending.timeout)
+
+    outcomes = trio.run(run)
+    cancelled = [order for order, outcome in outcomes.items() if outcome.ok]
+    refused = [
+        {"order": order, "reason": Reason(outcome.code).title, "rule": outcome.rule}
+        for order, outcome in outcomes.items()
+        if not outcome.ok
+    ]
+    if sending.as_json:
+        emit("p2pledger.cancel_all/1", {"cancelled": cancelled, "refused": refused})
+    else:
+        print(f"cancelled {counted(len(cancelled), 'trading order')}")
+        for each in refused:
+            why = ": ".join(filter(None, (each["reason"], each["rule"])))
+            say(f"{short_id(bytes.fromhex(each['order']))} was not cancelled: {why}")
+    if refused:
+        raise SystemExit(1)
 
 
 @sends("set_book_phase")

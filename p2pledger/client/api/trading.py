@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import astuple, field, fields, replace
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, Unpack, cast
 
 import trio
 
@@ -19,10 +19,16 @@ from p2pledger.engine.rpc.failover import SILENCE_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookLine, TradingOrderLine
 from p2pledger.primitives.text.display import plain_of
 
+if TYPE_CHECKING:
+    from p2pledger.client.api.bulk import BulkCalls
+
 _T = TypeVar("_T")
+_MAX_PASSES: Final = 8
+"""Of a mass cancel, while somebody replaces the orders faster than they are cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -345,6 +351,35 @@ class TradingCalls(LedgerBase):
         fields: dict[str, Written] = {"order": identifier.hex(), **({"by": by} if by else {})}
         outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
         return await self._with_order(outcome, identifier)
+
+    @checked
+    async def cancel_trading_orders(
+        self, who: str = "", *, book: str = "", side: str = "", by: str = "", timeout_s: float = 60.0
+    ) -> dict[str, Outcome]:
+        """Cancel the open trading orders that ``trading_orders`` lists, or those of one ``side``: buy or sell.
+
+        Each order's account signs, or ``by``; without ``who``, the book's venue. Returns the outcomes by order. One
+        refusal stops no other cancellation. An order that ends meanwhile is left out, and a replacement is followed.
+        """
+        if side.lower() not in ("", "buy", "sell"):
+            raise InvalidInput(f"{side!r} is no side", where="side", hint="Write buy or sell", code="bad_field")
+        outcomes: dict[str, Outcome] = {}
+        names = await self._names_with(who, fresh=True)
+        for _ in range(_MAX_PASSES):
+            listed = (await self._answered(lambda: trading_orders_of(self.client, names, who, book))).statement.lines
+            lines = [each for each in listed if side.lower() in ("", each.side) and each.order.hex() not in outcomes]
+            fields = [{"order": x.order.hex(), "by": by or (x.account if who else x.venue).hex()} for x in lines]
+            items = [("cancel_trading_order", each) for each in fields]
+            found = await cast("BulkCalls", self).each_of(items, timeout_s=timeout_s)
+            replaced = {}
+            for line, outcome in zip(lines, found, strict=True):
+                if outcome.code != Reason.TRADING_ORDER_ENDED:
+                    outcomes[line.order.hex()] = outcome
+                elif outcome.rule == "replaced":
+                    replaced[line.order.hex()] = outcome
+            if not replaced:
+                break
+        return outcomes | replaced
 
     async def _ordered(self, fields: Mapping[str, Written], once: str, timeout_s: float) -> OrderOutcome:
         outcome = await self.all_of([("enter_trading_order", fields)], once=once, timeout_s=timeout_s)

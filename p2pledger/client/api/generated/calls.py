@@ -64,5 +64,5 @@ else:
             "draft draft_of sign submit recovery",
         "p2pledger.client.api.trading:TradingCalls":
             "books book depth trading_orders trading_order buy sell replace_trading_order cancel_trading_order "
-            "_ordered _with_order",
+            "cancel_trading_orders _ordered _with_order",
     })
