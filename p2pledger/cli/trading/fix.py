@@ -73,7 +73,7 @@ def password() -> None:
 def serve(
     config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The configuration, or a venue file.")],
 ) -> None:
-    """Run the gateway: orders, trade capture, allocation and drop copy.
+    """Run the gateway: orders, market data, trade capture, allocation and drop copy.
 
     It runs until Ctrl-C or SIGTERM, logs to standard error, and needs a node with an index (docs/integrating/fix.md).
 

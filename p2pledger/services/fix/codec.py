@@ -8,7 +8,7 @@ arrived as it was sent, so a fault inside it gets a Reject instead; asking for i
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from operator import add
 from typing import Final, NamedTuple
 from zlib import adler32
@@ -25,6 +25,7 @@ DATA_FIELDS: Final[Mapping[int, int]] = {
         length + 1: length
         for length in (90, 95, 212, *range(348, 366, 2), 445, 618, 621, 1184, 1277, 1280, 1282, 1397, 1401, 1403, 1468)
     },
+    **{length + 1: length for length in (1578, 1733, 2351, 2715)},
 }
 """The standard data fields, which may hold any byte, each with the length field that precedes it."""
 
@@ -148,6 +149,23 @@ def split(raw: bytes, data_fields: Mapping[int, int] = DATA_FIELDS) -> tuple[lis
     return pairs, fault
 
 
+class EncodedGroup(tuple[Fields, ...]):
+    """A group that many messages share. As a message's last field it is not encoded again.
+
+    Its entries must not change, nor have data fields.
+    """
+
+    def __init__(self, entries: Iterable[Fields]) -> None:
+        parts = [f"{len(self)}\x01"]
+        for entry in self:
+            _write(entry, {}, parts)
+        self._text = "".join(parts)[:-1]
+        self.delimiters = self._text.count("\x01")
+
+    def __radd__(self, prefix: str) -> str:
+        return prefix + self._text
+
+
 def _write(fields: Fields, lengths: Mapping[int, int], parts: list[str]) -> None:
     values = fields.values
     if lengths.keys().isdisjoint(values.keys()):
@@ -155,7 +173,10 @@ def _write(fields: Fields, lengths: Mapping[int, int], parts: list[str]) -> None
             text = "\x01".join(map(add, map(_PREFIXES.__getitem__, values), values.values())) + "\x01"
         except (KeyError, TypeError):
             text = ""
-        if text.count("\x01") == len(values):
+        extra = text.count("\x01") - len(values)
+        if not extra or (
+            type(last := next(reversed(values.values()), "")) is EncodedGroup and extra == last.delimiters
+        ):
             parts.append(text)
             return
     computed = [lengths[tag] for tag in values if tag in lengths]

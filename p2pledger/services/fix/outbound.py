@@ -37,6 +37,8 @@ class Outbound:
     def __init__(self, settings: Settings, dictionary: Dictionary, log: SessionLog, clock: Clock) -> None:
         self._settings, self._dictionary, self._log, self._clock = settings, dictionary, log, clock
         self._comp_ids = f"49={settings.sender_comp_id}\x0156={settings.target_comp_id}\x01"
+        self._gap_filled = _GAP_FILLED | settings.transient_types
+        self._unconfirmable = ADMIN_TYPES | settings.transient_types
         self.stop()
 
     def stop(self) -> None:
@@ -91,6 +93,11 @@ class Outbound:
         last = self._log.numbers.next_out - 1 if self.last is None else self.last
         return not (self._front or self._resends) and self._next > last
 
+    @property
+    def unsent(self) -> int:
+        """How many messages the connection has yet to carry for the first time."""
+        return self._log.numbers.next_out - self._next
+
     def take(self) -> bytes:
         """Return the next bytes for the connection; none if it is up to date."""
         if self._front:
@@ -103,7 +110,7 @@ class Outbound:
             return b""
         chunk, first, now_ms, has_transient = bytearray(), self._next, self._clock.utc_ms(), False
         for stored in self._log.messages(first, last):
-            has_transient |= stored.type in _GAP_FILLED
+            has_transient |= stored.type in self._gap_filled
             # After a long wait the first SendingTime would be refused as inaccurate.
             raw = self._frame(stored)
             chunk += self._again(raw) if now_ms - stored.time_ms > _STALE_MS else raw
@@ -113,12 +120,12 @@ class Outbound:
         self._next = last + 1
         self._note_written(first, last)
         if has_transient:
-            self._log.discard(first, last, _GAP_FILLED)
+            self._log.discard(first, last, self._gap_filled)
         return bytes(chunk)
 
     def discard_unsent(self) -> None:
         """Delete the session messages that an ending connection has not carried."""
-        self._log.discard(self._next, self._log.numbers.next_out, _GAP_FILLED)
+        self._log.discard(self._next, self._log.numbers.next_out, self._gap_filled)
 
     def _take_resend(self) -> bytes:
         first, last = self._resends.popleft()
@@ -128,7 +135,7 @@ class Outbound:
                 self._resends.appendleft((stored.number, last))
                 last = stored.number - 1
                 break
-            if stored.type not in _GAP_FILLED:
+            if stored.type not in self._gap_filled:
                 chunk += self._gap_fill(position, stored.number) + self._again(self._frame(stored))
                 position = stored.number + 1
         self._note_written(first, last)
@@ -154,7 +161,7 @@ class Outbound:
             self._log.update(written=last)
 
     def _business(self, first: int, last: int) -> Iterator[StoredMessage]:
-        return (each for each in self._log.messages(first, last) if each.type not in ADMIN_TYPES)
+        return (each for each in self._log.messages(first, last) if each.type not in self._unconfirmable)
 
     def has_unconfirmed(self) -> bool:
         """Return whether a business message is not known to have arrived."""
@@ -185,7 +192,7 @@ class Outbound:
 
         They may be millions, and other sessions wait. So the store copies them, and ``_frame`` renumbers each later.
         """
-        self._log.copy_unconfirmed(old, ADMIN_TYPES, _CARRIED, self._clock.utc_ms())
+        self._log.copy_unconfirmed(old, self._unconfirmable, _CARRIED, self._clock.utc_ms())
 
     def _frame(self, stored: StoredMessage) -> bytes:
         if not stored.type.startswith(_CARRIED):

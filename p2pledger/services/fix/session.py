@@ -37,7 +37,7 @@ from typing import Final
 
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.services.fix.codec import Garbled, Oversized
+from p2pledger.services.fix.codec import MAX_MESSAGE_BYTES, Garbled, Oversized
 from p2pledger.services.fix.dictionary import FIXT11
 from p2pledger.services.fix.message import (
     ADMIN_TYPES,
@@ -65,7 +65,9 @@ _MAX_NEW_NUMBER: Final = 10**17
 """Leaves room to count on within the 18 digits of an integer field."""
 _MAX_HEARTBEAT_S: Final = 86_400
 _MIN_MESSAGE_BYTES: Final = 2_048
-"""The least MaxMessageSize. Only an answer that repeats a counterparty's own long values is larger."""
+"""The least MaxMessageSize. Only an answer that repeats a counterparty's own long values is larger, or a list."""
+_BESIDE_A_LIST_BYTES: Final = 1_024
+_MAX_UNSENT: Final = 64
 _MIN_RESET_PAUSE_S: Final = 10.0
 """Between resets within a connection. Each copies all unconfirmed messages, while other sessions wait."""
 _MAX_RESEND_REQUESTS: Final = 3
@@ -111,6 +113,9 @@ class Application:
     def on_logout(self, session: Session) -> None:
         """The connection of a logged-on session has ended, for ``session.close_reason``."""
 
+    def on_gap(self, session: Session) -> None:
+        """The counterparty has asked for a resend, which leaves out the ``transient_types`` of the settings."""
+
     def on_reset(self, session: Session) -> bool:
         """The sequence numbers have restarted. Return whether to send the unconfirmed business messages again.
 
@@ -146,6 +151,7 @@ class Session:
         self._was_logged_on = self._is_paused = self._is_testing = self._has_peer_left = False
         self._reset_s = -inf
         self._heartbeat_s = self._logon_number = 0
+        self._max_sent_bytes = MAX_MESSAGE_BYTES
         self._sent_s = self._received_s = self._probed_s = self._clock.monotonic_s()
         self._state_deadline_s = inf
         self._forget_numbers()
@@ -169,6 +175,15 @@ class Session:
     @property
     def next_out(self) -> int:
         return self._log.numbers.next_out
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether the counterparty is behind in reading or confirming. Messages that can wait should."""
+        return self._out.unsent > _MAX_UNSENT or self._is_over_quota
+
+    def room_for(self, entry_bytes: int) -> int:
+        """Return how many entries of this size one message may have, within the counterparty's MaxMessageSize."""
+        return (self._max_sent_bytes - _BESIDE_A_LIST_BYTES) // entry_bytes
 
     def send(self, message: Message) -> int:
         """Store a business message for sending, as part of the current transaction, and return its MsgSeqNum.
@@ -390,6 +405,8 @@ class Session:
         if not is_answer:
             self._heartbeat_s = heartbeat_s
             self._send_logon(asks_reset, expected is not None, {})
+        if Tag.MaxMessageSize in logon and (max_bytes := logon.integer(Tag.MaxMessageSize)) > 0:
+            self._max_sent_bytes = min(max_bytes, MAX_MESSAGE_BYTES)
         self.state, self._out.last = State.ACTIVE, None
         self._received_s = self._clock.monotonic_s()
         if expected is not None:
@@ -613,6 +630,7 @@ class Session:
         self._probe = 0  # An engine may answer it although earlier messages are missing.
         self._out.doubt(first)
         self._out.resend(first, last)
+        self.application.on_gap(self)
 
     def _receive_logout(self, logout: Message) -> None:
         reason = "the counterparty logged out" + (f": {logout[Tag.Text]}" if Tag.Text in logout else "")

@@ -56,6 +56,9 @@ class Settings:
     send_next_expected: bool = False
     """Recover at logon through NextExpectedMsgSeqNum (789), which an acceptor uses whenever the initiator does."""
 
+    transient_types: frozenset[str] = frozenset()
+    """Business messages that lose their value, such as market data. Like session messages, they are never resent."""
+
     def __post_init__(self) -> None:
         standard_dictionary(self.begin_string)
         for comp_id in (self.sender_comp_id, self.target_comp_id):

@@ -24,14 +24,15 @@ _TYPES: Final = {
         AllocStatus AllocRejCode AllocType AllocNoOrdersType IndividualAllocRejCode TotNoAllocs CxlRejReason
         OrdRejReason ExecRestatementReason LastLiquidityInd PartyRole PartySubIDType NestedPartyRole
         NestedPartySubIDType RootPartyRole RootPartySubIDType TradeReportTransType TradeReportType
-        TradeReportRejectReason TrdType TrdRptStatus""",
-    "QTY": "CumQty LastQty OrderQty Quantity AllocQty MinQty MaxFloor LeavesQty CashOrderQty DisplayQty",
-    "PRICE": "AvgPx LastPx Price StopPx AllocAvgPx AllocPrice",
+        TradeReportRejectReason TrdType TrdRptStatus MarketDepth MDUpdateType NumberOfOrders MassStatusReqType
+        TotNumReports TotalAffectedOrders SecurityListRequestType SecurityRequestResult TotNoRelatedSym""",
+    "QTY": "CumQty LastQty OrderQty Quantity AllocQty MinQty MaxFloor LeavesQty CashOrderQty DisplayQty MDEntrySize",
+    "PRICE": "AvgPx LastPx Price StopPx AllocAvgPx AllocPrice MDEntryPx",
     "AMT": "Commission NetMoney AllocNetMoney GrossTradeAmt AccruedInterestAmt",
     "CHAR": """CommType HandlInst LastCapacity OrdStatus OrdType Side TimeInForce AllocTransType ExecType MsgDirection
         CxlRejResponseTo PartyIDSource NestedPartyIDSource RootPartyIDSource OrderCapacity MatchStatus""",
     "BOOLEAN": """PossDupFlag PossResend GapFillFlag ResetSeqNumFlag TestMessageIndicator PreviouslyReported
-        CopyMsgIndicator LastFragment AggressorIndicator""",
+        CopyMsgIndicator LastFragment AggressorIndicator LastRptRequested""",
     "UTCTIMESTAMP": "SendingTime OrigSendingTime HopSendingTime TransactTime ExpireTime",
     "LOCALMKTDATE": "SettlDate TradeDate ExpireDate",
 }
@@ -58,17 +59,24 @@ _NESTED_PARTIES: Final = """NoNestedPartyIDs( NestedPartyID NestedPartyIDSource 
     NoNestedPartySubIDs( NestedPartySubID NestedPartySubIDType ) )"""
 _ROOT_PARTIES: Final = """5:NoRootPartyIDs( RootPartyID RootPartyIDSource RootPartyRole
     NoRootPartySubIDs( RootPartySubID RootPartySubIDType ) )"""
-_INSTRUMENT: Final = """Symbol SecurityID SecurityIDSource SecurityType SecurityExchange
+_INSTRUMENT: Final = """Symbol SecurityID SecurityIDSource SecurityType SecurityExchange Factor ContractMultiplier
     NoSecurityAltID( SecurityAltID SecurityAltIDSource )"""
+_TARGETS: Final = "5:NoTargetPartyIDs( TargetPartyID TargetPartyIDSource TargetPartyRole )"
+_ATTRIBUTES: Final = "5:NoOrderAttributes( OrderAttributeType OrderAttributeValue )"
+_ENTRY: Final = "MDEntryPx MDEntrySize MDEntryDate MDEntryTime NumberOfOrders"
 _ALLOCATIONS: Final = f"NoAllocs( AllocAccount IndividualAllocID {_NESTED_PARTIES} AllocQty )"
 _REQUEST: Final = f"ClOrdID! SecondaryClOrdID Account {_PARTIES} {_INSTRUMENT} Side!"
 _TERMS: Final = """OrderQty CashOrderQty Price StopPx Currency TimeInForce ExpireDate ExpireTime ExecInst HandlInst
     MinQty MaxFloor 5:DisplayQty OrderCapacity SettlType SettlDate TradeDate SettlCurrency PriceType QtyType CashMargin
     5:SelfMatchPreventionInstruction"""
 _ORDER: Final = f"""{_REQUEST} TransactTime! OrdType! {_TERMS} LocateReqd ForexReq ExDestination {_ALLOCATIONS}
-    NoTradingSessions( TradingSessionID TradingSessionSubID ) {_TEXT}"""
+    NoTradingSessions( TradingSessionID TradingSessionSubID ) {_TEXT} Commission BookingType DayBookingInst BookingUnit
+    GTBookingInst {_ATTRIBUTES} 5:CurrencyCodeSource 5:SettlCurrencyCodeSource 5:OffshoreIndicator 5:AuctionType
+    5:AuctionInstruction 5:ThrottleInst 5:TradePublishIndicator 5:PreTradeAnonymity 5:DuplicateClOrdIDIndicator"""
 _SIDE: Final = f"""SecondaryOrderID ClOrdID {_PARTIES} Account OrderCapacity Commission CommType NetMoney
-    AccruedInterestAmt 5:AggressorIndicator NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
+    AccruedInterestAmt AccruedInterestRate ProcessCode SettlCurrAmt SettlCurrFxRate TradeAllocIndicator 5:BookingType
+    5:SideLastQty 5:SideCurrency 5:SideSettlCurrency 5:SideGrossTradeAmt 5:AggressorIndicator
+    NoAllocs( AllocAccount IndividualAllocID AllocQty )"""
 _TRADE: Final = f"""TradeReportID!4 5:TradeID TradeReportTransType TradeReportType TradeReportRefID TrdType TrdMatchID
     ExecID {_ROOT_PARTIES} {_INSTRUMENT}"""
 
@@ -83,17 +91,35 @@ _MESSAGES: Final = {
         NoMsgTypes( RefMsgType MsgDirection ) TestMessageIndicator Username Password 5:NewPassword 5:SessionStatus
         5:DefaultApplVerID!""",
     "j": f"RefSeqNum RefMsgType! BusinessRejectRefID BusinessRejectReason! {_TEXT}",
-    "D": _ORDER,
+    "D": f"{_ORDER} ProcessCode 5:CopyMsgIndicator",
     "F": f"OrigClOrdID!4 OrderID {_REQUEST} TransactTime! OrderQty CashOrderQty {_TEXT}",
     "G": f"OrigClOrdID!4 OrderID {_ORDER}",
     "H": f"OrderID OrdStatusReqID {_REQUEST.replace('ClOrdID!', 'ClOrdID!4')}",
     "8": f"""OrderID! ExecID! ExecType! OrdStatus! Side! LeavesQty! CumQty! AvgPx!4 SecondaryOrderID ClOrdID
         SecondaryClOrdID OrigClOrdID OrdStatusReqID SecondaryExecID ExecRefID 5:TrdMatchID OrdRejReason
         ExecRestatementReason Account {_PARTIES} {_INSTRUMENT} OrdType {_TERMS} LastQty LastPx LastMkt LastLiquidityInd
-        5:AggressorIndicator GrossTradeAmt TransactTime CopyMsgIndicator {_TEXT}""",
+        5:AggressorIndicator GrossTradeAmt TransactTime CopyMsgIndicator MassStatusReqID TotNumReports
+        LastRptRequested {_TEXT}""",
+    "q": f"""ClOrdID! SecondaryClOrdID MassCancelRequestType! {_PARTIES.replace("No", "5:No", 1)} {_TARGETS}
+        {_INSTRUMENT} 5:MarketID Side TransactTime! {_TEXT}""",
+    "r": f"""ClOrdID SecondaryClOrdID OrderID! 5:MassActionReportID! MassCancelRequestType! MassCancelResponse!
+        MassCancelRejectReason TotalAffectedOrders {_INSTRUMENT} Side TransactTime {_TEXT}""",
+    "AF": f"MassStatusReqID! MassStatusReqType! {_PARTIES} {_TARGETS} Account {_INSTRUMENT} Side",
+    "x": f"""SecurityReqID! SecurityListRequestType! 5:MarketID {_INSTRUMENT} Currency 5:CurrencyCodeSource
+        SubscriptionRequestType {_TEXT}""",
+    "y": f"""SecurityReqID!4 SecurityResponseID!4 SecurityRequestResult!4 TotNoRelatedSym LastFragment
+        NoRelatedSym( {_INSTRUMENT} 5:MinPriceIncrement 5:LowLimitPrice 5:HighLimitPrice 5:TradingReferencePrice
+        RoundLot MinTradeVol 5:PriceType Currency {_TEXT} )""",
+    "V": f"""MDReqID! SubscriptionRequestType! {_PARTIES.replace("No", "5:No", 1)} MarketDepth! MDUpdateType
+        AggregatedBook Scope MDImplicitDelete 5:MDQuoteType NoMDEntryTypes( MDEntryType )
+        NoRelatedSym( {_INSTRUMENT} 5:Currency 5:CurrencyCodeSource 5:SettlType )""",
+    "W": f"MDReqID {_INSTRUMENT} NoMDEntries( MDEntryType {_ENTRY} )",
+    "X": f"MDReqID NoMDEntries( MDUpdateAction MDEntryType {_INSTRUMENT} {_ENTRY} )",
+    "Y": f"MDReqID! MDReqRejReason {_TEXT}",
     "9": f"OrderID! ClOrdID! OrigClOrdID!4 OrdStatus! CxlRejResponseTo! CxlRejReason Account TransactTime {_TEXT}",
     "AE": f"""{_TRADE} ExecType PreviouslyReported!4 LastQty!4 LastPx!4 LastMkt TradeDate!4 TransactTime!4 SettlType
         SettlDate PriceType QtyType MatchStatus CopyMsgIndicator 5:Currency 5:SettlCurrency 5:GrossTradeAmt
+        MultiLegReportingType 5:TradeHandlingInstr 5:CurrencyCodeSource 5:SettlCurrencyCodeSource
         NoSides!4( Side! OrderID!4 {_SIDE} 4:Currency 4:SettlCurrency 4:GrossTradeAmt {_TEXT} )""",
     "AR": f"{_TRADE} ExecType!4 TrdRptStatus TradeReportRejectReason TransactTime 5:RejectText {_TEXT}",
     "J": f"""AllocID! AllocTransType! AllocType! RefAllocID AllocNoOrdersType!4
@@ -101,8 +127,10 @@ _MESSAGES: Final = {
         NoExecs( LastQty ExecID SecondaryExecID LastPx LastCapacity 5:TradeID )
         Side! {_INSTRUMENT} Quantity! AvgPx!4 Currency {_PARTIES} TradeDate! TransactTime SettlType SettlDate
         PriceType QtyType GrossTradeAmt NetMoney AccruedInterestAmt TotNoAllocs LastFragment {_TEXT}
+        TotalAccruedInterestAmt BookingType ReversalIndicator 5:TrdType 5:MultiLegReportingType 5:CurrencyCodeSource
+        5:OffshoreIndicator
         NoAllocs( AllocAccount AllocPrice AllocQty IndividualAllocID {_NESTED_PARTIES} AllocText Commission CommType
-        AllocAvgPx AllocNetMoney )""",
+        AllocAvgPx AllocNetMoney ProcessCode SettlCurrency SettlCurrFxRate )""",
     "P": f"""AllocID! {_PARTIES} TradeDate TransactTime!4 AllocStatus! AllocRejCode AllocType {_TEXT}
         NoAllocs( AllocAccount AllocPrice IndividualAllocID IndividualAllocRejCode AllocText 5:AllocQty )""",
 }

@@ -24,7 +24,7 @@ from p2pledger.primitives.market.trading import (
 )
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.trading import BookLine
-from p2pledger.services.fix.gateway.config import ALL, Right, TenantConfig
+from p2pledger.services.fix.gateway.config import ALL, TenantConfig
 from p2pledger.services.importing.market import Market
 from p2pledger.services.venues.checklist import Check, Checklist, Failed, Skipped
 from p2pledger.services.venues.file import Problem, VenueEntry, VenueFile, read_venue_file
@@ -62,7 +62,7 @@ async def check_venue(
 
 def _with_accounts(entry: VenueEntry, tenant: TenantConfig | None) -> VenueEntry:
     """The accounts for which sessions trade must have authorised the venue too."""
-    trading = (each for each in (tenant.sessions if tenant else ()) if each.rights != {Right.DROP_COPY})
+    trading = (each for each in (tenant.sessions if tenant else ()) if each.signs)
     named = [name for each in trading for name in each.accounts.values() if name not in (ALL, entry.name)]
     return replace(entry, accounts=(*entry.accounts, *named))
 

@@ -6,9 +6,9 @@ from decimal import Decimal
 import pytest
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.services.fix.codec import DATA_FIELDS, Framer, Oversized, encode
+from p2pledger.services.fix.codec import DATA_FIELDS, EncodedGroup, Framer, Oversized, encode
 from p2pledger.services.fix.dictionary import FIX44, FIXT11
-from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.quickfix import MAX_FILE_BYTES, read_dictionary
 from p2pledger.services.fix.standard import standard_dictionary
 from tests.services.fix.harness import ORDER, framed
@@ -33,6 +33,17 @@ def test_a_value_cannot_inject_a_field_and_a_password_is_not_shown() -> None:
     with pytest.raises(InvalidInput):
         encode(FIX44, Message("D", {58: "a\x0144=1"}))
     assert "secret" not in repr(Message("A", {554: "secret"}))
+
+
+def test_an_encoded_group_gives_the_same_bytes_and_hides_no_injection() -> None:
+    entries = [Fields({448: "B", 452: 1}), Fields({448: "F"})]
+    for order in (58, 453), (453, 58):
+        plain, shared = (
+            {tag: group if tag == 453 else "a" for tag in order} for group in (entries, EncodedGroup(entries))
+        )
+        assert encode(FIX44, Message.of("8", shared, {})) == encode(FIX44, Message("8", plain))
+        with pytest.raises(InvalidInput):
+            encode(FIX44, Message.of("8", shared | {58: "a\x0144=1"}, {}))
 
 
 def test_an_oversized_frame_is_refused_from_its_header() -> None:

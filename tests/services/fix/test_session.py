@@ -277,3 +277,19 @@ def test_a_store_of_the_first_format_gets_its_sizes(tmp_path) -> None:
         store.db.executescript("ALTER TABLE fix_sessions DROP COLUMN stored_bytes; PRAGMA user_version = 1;")
     with Store(tmp_path) as store:
         assert stored_bytes(Script(store)) > 0
+
+
+def test_a_transient_message_is_sent_once_and_a_list_fits_the_counterpartys_limit():
+    script = Script(transient_types=frozenset("W"))
+    script.logon(fields="383=3024")
+    assert script.session.room_for(100) == 20
+    for _ in range(65):
+        assert not script.session.is_congested
+        script.session.send(Message("W", {55: "X", 268: []}))
+    assert script.session.is_congested
+    script.session.send(report("E1"))
+    assert len(script.answers()) == 66
+    assert script.send("2", 2, "7=2|16=0") == ["4#2* 36=67", "8#67* 17=E1"]
+    script.session.send(Message("W", {55: "X", 268: []}))
+    script.session.disconnected()
+    assert script.logon(fields="141=Y") == ["A#1", "8#2+ 17=E1"]

@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import field
+from datetime import UTC, tzinfo
 from enum import StrEnum
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.deferred import dataclass
@@ -24,11 +26,12 @@ VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
 ALL: Final = "*"
 """In a venue's session: every account."""
 DEFAULT_PORT: Final = 9_880
+_MARKET_DATA: Final = frozenset("WX")
 _MIB: Final = 2**20
 _MAX_QUOTA_MIB: Final = 2**30
 _REQUEST_QUOTA_MIB: Final = 4_096
 _PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
-_KINDS: Final = {str: "a text in quotes", int: "a whole number", list: "a list", dict: "a table"}
+_KINDS: Final = {str: "a text in quotes", int: "a whole number", bool: "true or false", list: "a list", dict: "a table"}
 _T = TypeVar("_T")
 
 
@@ -37,11 +40,15 @@ class Right(StrEnum):
     TRADE_CAPTURE = "trade_capture"
     """With allocation."""
     DROP_COPY = "drop_copy"
+    MARKET_DATA = "market_data"
 
 
 @dataclass(frozen=True, slots=True)
 class SessionConfig:
-    """``accounts`` maps a value of Account (1) to the ledger's name of the account."""
+    """``accounts`` maps a value of Account (1) to the ledger's name of the account.
+
+    ``reuses_order_ids``: a finished order's ClOrdID is free again on a later day in ``time_zone``.
+    """
 
     settings: Settings
     rights: frozenset[Right]
@@ -51,6 +58,14 @@ class SessionConfig:
     certificate_sha256: bytes = b""
     ignored_tags: frozenset[int] = frozenset()
     request_quota_bytes: int = _REQUEST_QUOTA_MIB * _MIB
+    cancels_on_disconnect: bool = False
+    reuses_order_ids: bool = False
+    time_zone: tzinfo = UTC
+
+    @property
+    def signs(self) -> bool:
+        """Whether the tenant signs for this session's accounts."""
+        return not self.rights.isdisjoint((Right.ORDERS, Right.TRADE_CAPTURE))
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,7 +228,8 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
     party = table.get("party", str)
     comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
     known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
-    for each in table.tables("sessions", f"{known} transport_dictionary request_quota_mib message_quota_mib"):
+    known += " transport_dictionary request_quota_mib message_quota_mib cancel_on_disconnect reuse_order_ids time_zone"
+    for each in table.tables("sessions", known):
         session = _session(each, comp_id, tls, dictionaries)
         if sessions.setdefault(session.settings.name, session) is not session:
             each.refuse(f"the session {session.settings.name} is defined twice")
@@ -234,7 +250,8 @@ def _session(
         accounts = table.get("accounts", dict)
     else:
         accounts = {name: name for name in table.items("accounts", str)}
-    if not accounts or not all(type(name) is str and name for name in accounts.values()):
+    needs_accounts = set(rights) != {Right.MARKET_DATA}
+    if (needs_accounts and not accounts) or not all(type(name) is str and name for name in accounts.values()):
         table.refuse("accounts must name at least one account", 'Write ["broker-1"], or { "A1" = "broker-1" }')
     for text, name in accounts.items():
         if not re.fullmatch("[ -~]{1,64}", text) or (text == ALL) != (name == ALL):
@@ -254,10 +271,26 @@ def _session(
     message_quota = table.number("message_quota_mib", DEFAULT_QUOTA_BYTES // _MIB, 1, _MAX_QUOTA_MIB) * _MIB
     try:
         read = dictionaries(dictionary, transport) if dictionary else None
-        settings = Settings(version, own, theirs, read, quota_bytes=message_quota)
+        settings = Settings(version, own, theirs, read, quota_bytes=message_quota, transient_types=_MARKET_DATA)
     except BadConfiguration as error:
         error.where = error.where or table.where
         raise
     login = table.get("username", str, ""), password_hash, certificate
     ignored = frozenset(table.items("ignored_tags", int))
-    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota)
+    cancels, reuses = table.get("cancel_on_disconnect", bool, False), table.get("reuse_order_ids", bool, False)
+    if (cancels or reuses) and Right.ORDERS not in rights:
+        table.refuse(f"{'cancel_on_disconnect' if cancels else 'reuse_order_ids'} needs the right orders")
+    orders = cancels, reuses, _time_zone(table, is_needed=reuses)
+    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota, *orders)
+
+
+def _time_zone(table: _Table, *, is_needed: bool) -> tzinfo:
+    if "time_zone" not in table:
+        return UTC
+    if not is_needed:
+        table.refuse("time_zone needs reuse_order_ids")
+    name = table.get("time_zone", str)
+    try:
+        return ZoneInfo(name)
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        table.refuse(f"there is no time zone {name!r}", 'Write a name such as "Asia/Shanghai"')

@@ -55,7 +55,8 @@ class Execution:
     """The fields of an ``ExecutionEntry``, with plain numbers for its enumerations, and with its block and book."""
 
     __slots__ = (
-        *("account", "block", "book", "expires_ms", "fill_price", "fill_quantity", "fill_value", "filled"),
+        *("account", "block", "book", "book_id", "counterparty", "expires_ms", "fill_price", "fill_quantity"),
+        *("fill_value", "filled"),
         *("is_by_venue", "kind", "liquidity", "number", "order", "place", "price", "quantity", "reason", "reference"),
         *("remaining", "replaced_reference", "replaces", "rule", "side", "time_in_force", "trade", "transaction"),
         "value",
@@ -63,10 +64,10 @@ class Execution:
 
     def __init__(self, entry: Sequence[Any], book: Book, block: BlockEntries, transaction: bytes | None) -> None:
         (
-            self.place, _, self.number, self.kind, _, self.order, self.account, self.side, self.price, self.quantity,
-            self.time_in_force, self.expires_ms, self.reference, self.is_by_venue, self.filled, self.value, self.trade,
-            self.fill_quantity, self.fill_price, self.fill_value, self.liquidity, _, self.replaces,
-            self.replaced_reference, self.reason, self.rule,
+            self.place, _, self.number, self.kind, self.book_id, self.order, self.account, self.side, self.price,
+            self.quantity, self.time_in_force, self.expires_ms, self.reference, self.is_by_venue, self.filled,
+            self.value, self.trade, self.fill_quantity, self.fill_price, self.fill_value, self.liquidity,
+            self.counterparty, self.replaces, self.replaced_reference, self.reason, self.rule,
         ) = entry  # fmt: skip
         self.book, self.block, self.transaction = book, block, transaction
         self.remaining = self.quantity - self.filled if self.kind < ExecutionKind.CANCELLED else 0

@@ -1,26 +1,32 @@
 """Reads the fields of a request, and refuses those that the ledger cannot honour.
 
-Each message has a list of the tags that it may carry. Any other tag is refused by name, so no instruction is ignored.
+``field_table.py`` has the tags that each message may carry. Any other is refused by name, so no instruction is ignored.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+import re
+from collections.abc import Collection, Iterator
 from datetime import date
 from enum import Enum, auto
 from fractions import Fraction
 from functools import lru_cache
-from typing import Any, Final
+from itertools import filterfalse
+from typing import Final
 
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.trading import Side
+from p2pledger.services.fix.gateway.field_table import TABLES, FieldTable, named
 from p2pledger.services.fix.message import DECIMAL, Fields, Message, Reject
 from p2pledger.services.fix.tags import Tag
 
 NO_SYMBOL: Final = "[N/A]"
 ISIN: Final = "4"
-"""The SecurityIDSource of an ISIN."""
+_EXCHANGE_SYMBOL: Final = "8"
+"""Values of SecurityIDSource (22)."""
+_COUNT: Final = re.compile("No[A-Z]")
+"""The name of a group. An empty one asks for nothing."""
 SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
 _MAX_DECIMALS: Final = 32
 _EPOCH: Final = date(1970, 1, 1).toordinal()
@@ -46,37 +52,17 @@ class Cause(Enum):
     TOO_LATE = auto()
     PENDING_CANCEL = auto()
     MISMATCH = auto()
+    UNAVAILABLE = auto()
 
 
 class Refusal(PeerFault):
-    """A request is refused with the answer of its own type: 8, 9, AR or P."""
+    """A request is refused with the answer of its own type. ``tag`` is the field at fault, if its answer has a code."""
 
     code = "fix_refusal"
 
-    def __init__(self, cause: Cause, text: str) -> None:
+    def __init__(self, cause: Cause, text: str, tag: int = 0) -> None:
         super().__init__(text)
-        self.cause, self.text = cause, text
-
-
-def tags(names: str) -> frozenset[int]:
-    return frozenset(Tag[name].value for name in names.split())
-
-
-COMMON: Final = tags(
-    """Symbol SecurityID SecurityIDSource Side Account Currency SettlCurrency PriceType TransactTime
-    SecurityDesc SecurityType CFICode Product Issuer NoSecurityAltID SecurityAltID SecurityAltIDSource
-    NoPartyIDs PartyID PartyIDSource PartyRole NoPartySubIDs PartySubID PartySubIDType AcctIDSource AccountType
-    ClOrdID SecondaryClOrdID OrderID SecondaryOrderID OrderCapacity OrderRestrictions CustOrderCapacity ComplianceID
-    SolicitedFlag Text EncodedTextLen EncodedText"""
-)
-"""The instrument and the account, and descriptions that ask for nothing."""
-
-
-def named(tag: int) -> str:
-    try:
-        return f"{Tag(tag).name} ({tag:d})"
-    except ValueError:
-        return f"tag {tag}"
+        self.cause, self.text, self.tag = cause, text, tag
 
 
 def walk(fields: Fields) -> Iterator[tuple[int, str]]:
@@ -96,19 +82,26 @@ def drop(fields: Fields, ignored: Collection[int]) -> None:
             drop(entry, ignored)
 
 
-def require_supported(message: Message, known: Collection[int], choices: Mapping[int, Collection[str]]) -> None:
-    """Refuse a tag that is not ``known``, and a value that is not among its tag's ``choices``."""
+def require_supported(message: Message) -> None:
+    """Refuse a field that the message's table lacks, and a value that is not among its field's choices."""
+    if (table := TABLES[message.type]).is_open:
+        return
     if Tag.DeliverToCompID in message.header.values:
         raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.DeliverToCompID)} is not supported")
-    has_groups = tuple in map(type, message.values.values())
-    fields: Iterable[tuple[int, Any]] = walk(message) if has_groups else message.values.items()
-    for tag, text in fields:
-        if tag in choices:
-            if text not in choices[tag]:
-                supported = ", ".join(choices[tag])
-                raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:32]} is not supported, only {supported}")
-        elif tag not in known and not (text == "0" and named(tag).startswith("No")):
-            raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} is not supported")
+    _require_in(table, message)
+
+
+def _require_in(table: FieldTable, fields: Fields) -> None:
+    values = fields.values
+    for tag in filterfalse(table.unchecked.__contains__, values):
+        text, choice = fields.get(tag), table.choices.get(tag)
+        if choice is None and not (text == "0" and _COUNT.match(named(tag))):
+            raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} is not supported", tag)
+        if choice is not None and not choice.has(text):
+            raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:32]} is not supported, only {choice.words}", tag)
+    for tag in values if tuple in map(type, values.values()) else ():
+        for entry in fields.group(tag):
+            _require_in(table, entry)
 
 
 def required(fields: Fields, tag: int) -> str:
@@ -158,13 +151,19 @@ def day(fields: Fields, tag: int) -> int:
 
 
 def symbol_of(fields: Fields) -> str:
-    return "" if (symbol := fields.get(Tag.Symbol)) == NO_SYMBOL else symbol
+    if (symbol := fields.get(Tag.Symbol)) and symbol != NO_SYMBOL:
+        return symbol
+    return fields.get(Tag.SecurityID) if fields.get(Tag.SecurityIDSource) == _EXCHANGE_SYMBOL else ""
 
 
 def isin_of(fields: Fields) -> str:
-    if (isin := fields.get(Tag.SecurityID)) and fields.get(Tag.SecurityIDSource) != ISIN:
-        raise Refusal(Cause.INSTRUMENT, f"{named(Tag.SecurityID)} needs {named(Tag.SecurityIDSource)} = 4 (ISIN)")
-    return isin
+    """The ledger cannot check an identifier of another kind, which might name another security than Symbol."""
+    if not (code := fields.get(Tag.SecurityID)) or (source := fields.get(Tag.SecurityIDSource)) == ISIN:
+        return code
+    if source != _EXCHANGE_SYMBOL or code != symbol_of(fields):
+        what = f"{named(Tag.SecurityID)} needs {named(Tag.SecurityIDSource)} = 4 (ISIN), or 8 if it is the symbol"
+        raise Refusal(Cause.INSTRUMENT, what)
+    return ""
 
 
 def party_in_role(fields: Fields, role: int) -> str:

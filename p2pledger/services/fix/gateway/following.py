@@ -3,8 +3,8 @@
 The stream has final blocks only. A page of it, the reports that it causes and its cursor are one transaction of the
 store, so each execution is reported once, however often the gateway dies.
 
-A store that was restored or lost lacks some requests. An order's identifier derives from its session and its ClOrdID,
-which is its reference on the ledger, so its next execution is enough to write its rows again.
+A store that was restored or lost lacks some requests. An order's identifier derives from its session, its firm and its
+ClOrdID, which is its reference on the ledger, so its next execution is enough to write its rows again.
 """
 
 from __future__ import annotations
@@ -17,10 +17,11 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import isin_is_valid, object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind, Liquidity, execution_id, trade_id
-from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.dictionary import FIX44, FIXT11
 from p2pledger.services.fix.gateway.config import ALL, Right
 from p2pledger.services.fix.gateway.executions import Execution, LiveExecutions, amount_text, cached_price_text
 from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
+from p2pledger.services.fix.gateway.fills import Fills, parties_in_44, parties_of
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
 from p2pledger.services.fix.gateway.records import digest_of_request, packed, unpacked
@@ -34,11 +35,12 @@ from p2pledger.services.fix.gateway.reports import (
     RESTATED,
     TRADE,
     explained,
+    routed,
     terms_of,
     with_state,
 )
 from p2pledger.services.fix.gateway.rounds import salt_of
-from p2pledger.services.fix.gateway.rows import Order, Request, State
+from p2pledger.services.fix.gateway.rows import MASS_CANCEL, ON_DISCONNECT, Order, Request, State
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import Message, Value, format_timestamp
 from p2pledger.services.fix.tags import Tag
@@ -59,11 +61,12 @@ _CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
 """Values of ExecRestatementReason (378)."""
+_OWN_CANCELLATIONS: Final = {MASS_CANCEL: "cancelled by a mass cancel", ON_DISCONNECT: "cancelled on disconnect"}
 
 
 def followed_accounts(tenant: Tenant, market: Market) -> set[bytes]:
     """Return the accounts whose streams a tenant needs. A venue's stream has all orders in its books."""
-    sessions = [each for each in tenant.config.sessions if each.rights != {Right.TRADE_CAPTURE}]
+    sessions = [each for each in tenant.config.sessions if each.rights & {Right.ORDERS, Right.DROP_COPY}]
     if market.is_venue:
         return {market.party} if sessions or tenant.records.cursor(market.party) else set()
     configured = {market.accounts[name] for each in sessions for name in each.accounts.values()}
@@ -73,8 +76,9 @@ def followed_accounts(tenant: Tenant, market: Market) -> set[bytes]:
 class Follower:
     """Follows the stream of one account. ``run`` may be called again after an error of the client."""
 
-    def __init__(self, tenant: Tenant, market: Market, account: bytes) -> None:
+    def __init__(self, tenant: Tenant, market: Market, fills: Fills, account: bytes) -> None:
         self._tenant, self._records, self._market, self._account = tenant, tenant.records, market, account
+        self._fills = fills
         self._copies = {
             name: {market.accounts.get(known, b""): text for text, known in config.accounts.items()}
             for name, config in tenant.configs.items()
@@ -87,6 +91,7 @@ class Follower:
         cursor = self._records.cursor(self._account)
         with closing(LiveExecutions(self._market, self._account, cursor, self._save)) as stream:
             while page := await stream.page():
+                await self._fills.learn(page)
                 with self._tenant.store.transaction():
                     for execution in page:
                         self._report(execution)
@@ -110,16 +115,23 @@ class Follower:
         order = order or self._foreign(execution)
         terms = before = unpacked(order.terms)
         more = _details(execution)
-        if request is not None and kind != NEW:
-            more |= {Tag.ClOrdID: request.reference, Tag.OrigClOrdID: before[Tag.ClOrdID]}
+        if request is not None and kind != NEW and request.kind != ON_DISCONNECT:
+            more |= {Tag.ClOrdID: request.identifier, Tag.OrigClOrdID: before[Tag.ClOrdID]}
+        if request is not None and kind == CANCELED and request.is_reduced_to_fills:
+            kind = REPLACED
         if request is not None and kind in (NEW, REPLACED):
             if kind == REPLACED or is_recovered:
-                terms = terms_of(unpacked(request.message))
+                terms = terms_of(message := unpacked(request.message))
                 terms[Tag.Account] = before[Tag.Account]
+                if Tag.NoPartyIDs in message.values:
+                    order.parties = parties_of(message)
+                if request.is_reduced_to_fills:
+                    terms[Tag.OrderQty] = amount_text(execution.filled, execution.book.unit_decimals)
             if terms[Tag.Symbol] == NO_SYMBOL:
                 terms = Message("8", {**terms.values, Tag.Symbol: execution.book.symbol}, terms.header)
         elif request is not None:
-            terms = Message("8", {**terms.values, Tag.ClOrdID: request.reference}, terms.header)
+            if request.kind == Tag.ClOrdID:
+                terms = Message("8", {**terms.values, Tag.ClOrdID: more[Tag.ClOrdID]}, terms.header)
         elif kind == REPLACED and is_own:
             kind, terms = RESTATED, _terms_on_ledger(execution)
             terms[Tag.ClOrdID], terms[Tag.Account], terms.header = (
@@ -136,17 +148,29 @@ class Follower:
             if execution.reason == Reason.REGISTER_CLOSED:
                 more[Tag.ExecRestatementReason] = _CORPORATE_ACTION
             order.text = wire_text(_why_cancelled(execution))
+        elif request is not None and request.kind < 0:
+            order.text = _OWN_CANCELLATIONS[request.kind]
+            if request.kind == ON_DISCONNECT:
+                more[Tag.ExecRestatementReason] = _BY_OTHERS
         order.terms, order.account = order.terms if terms is before else packed(terms), account
         _advance(order, execution, kind)
         block = execution.block
         report = with_state(terms, order, kind, execution_id(block.height, execution.number), block.time_ms, more)
+        if execution.trade:
+            report.values.update(self._fills.describe(execution, order.parties))
         if is_own:
             self._records.save(order)
             if request is None:
+                if self._records.in_state(order.session, State.HELD):
+                    report[Tag.OrdStatus] = self._tenant.status_of(order)
                 self._tenant.send(order.session, _for_version(report, order.session))
             else:
+                if kind == CANCELED and request.is_routed:
+                    routed(report, unpacked(request.message))
                 self._tenant.answer(request, report, is_kept=False)
             self._tenant.release(order)
+            if is_recovered:
+                self._tenant.abandon(order.session, order.number)
         self._copy(report, account, order.session)
 
     def _owner_of(self, execution: Execution, kind: str) -> tuple[Order | None, Request | None]:
@@ -161,44 +185,50 @@ class Follower:
             return None, None
         if kind != CANCELED:
             return found, None
-        cancels = (each for each in records.unanswered(found.number) if each.type == "F")
+        cancels = (each for each in records.unanswered(found.number) if each.ends_order)
         return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
 
-    def _session_of(self, execution: Execution) -> str | None:
-        """Return the session whose ClOrdID gives the identifier of an execution's trading order."""
+    def _origin_of(self, execution: Execution) -> tuple[str, str, str] | None:
+        """Return the session, the firm and the key that give the identifier of an execution's trading order."""
         is_signer = execution.is_by_venue or execution.account == self._account
         for name in self._trading if is_signer and execution.reference else ():
-            salt = salt_of(name, Tag.ClOrdID, execution.reference)
-            if object_id(EnterTradingOrder.code, self._account, salt) == execution.order:
-                return name
+            for firm, key in self._tenant.identifiers[name].possible_keys(execution.reference, execution.block.time_ms):
+                if object_id(EnterTradingOrder.code, self._account, salt_of(name, Tag.ClOrdID, key)) == execution.order:
+                    return name, firm, key
         return None
 
     def _recover(self, execution: Execution, exec_type: str, replaced: Order | None) -> bool:
         """Store the request of a session's trading order that the store lacks. Return whether it did."""
-        if (session := self._session_of(execution)) is None or (replaced and replaced.session != session):
+        if (origin := self._origin_of(execution)) is None or (replaced and replaced.session != origin[0]):
             return False
+        session, firm, key = origin
         records, market, tenant = self._records, self._market, self._tenant.config.comp_id
         account, terms = execution.account, _terms_on_ledger(execution)
         texts = (
             x for x, name in self._tenant.configs[session].accounts.items() if market.accounts.get(name) == account
         )
         terms[Tag.Account] = next(texts, None) or wire_text(market.name_of(account))
-        kind, request = "G" if replaced else "D", records.named(session, Tag.ClOrdID, execution.reference)
+        kind, request = "G" if replaced else "D", records.named(session, Tag.ClOrdID, key)
         if request is None:
-            request = Request(records.next_number(), tenant, session, Tag.ClOrdID, execution.reference, b"", 0, b"")
+            request = Request(
+                records.next_number(), tenant, session, Tag.ClOrdID, key, b"", execution.block.time_ms, b""
+            )
             request.type, request.chain = kind, replaced.number if replaced else request.number
+            self._tenant.identifiers[session].add(request, firm)
         elif request.type != kind or (replaced and request.chain != replaced.number):
             return False  # Since the loss, the client has used this ClOrdID for another request.
         is_answer = exec_type in (NEW, REPLACED)
         if not (is_answer and request.message and request.state == State.QUEUED):
             request.digest = digest_of_request(request) if request.message else _NO_MESSAGE
-            request.message = packed(Message(kind, {**terms.values, Tag.ExDestination: execution.book.venue.hex()}))
+            body: dict[int, Value] = {**terms.values, Tag.ExDestination: execution.book.venue.hex()}
+            request.message = packed(Message(kind, body, {Tag.OnBehalfOfCompID: firm}))
         request.state = State.EXECUTED if is_answer else State.ANSWERED
         request.account, request.record, request.answer = account, execution.order, b""
         records.save(request)
         if replaced is None:
             if execution.replaces:
                 terms[Tag.ClOrdID] = wire_text(execution.replaced_reference) or execution.reference
+            terms.header[Tag.DeliverToCompID] = firm
             order_id = (execution.replaces or execution.order).hex()
             records.save(Order(request.number, tenant, session, order_id, packed(terms), current=execution.order))
         return True
@@ -217,8 +247,13 @@ class Follower:
         for name, accounts in self._copies.items():
             if name != owner and (text := accounts.get(account) or accounts.get(b"")):
                 copy = Message("8", report)
+                parties = copy.values.pop(Tag.NoPartyIDs, None)
                 copy[Tag.Account] = wire_text(self._market.name_of(account)) if text == ALL else text
                 copy[Tag.CopyMsgIndicator] = True
+                if isinstance(parties, tuple) and name.startswith(FIX44) and owner.startswith(FIXT11):
+                    copy[Tag.NoPartyIDs] = parties_in_44(parties)
+                elif parties is not None:
+                    copy.values[+Tag.NoPartyIDs] = parties
                 self._tenant.send(name, _for_version(copy, name))
 
 
@@ -255,7 +290,9 @@ def _advance(order: Order, execution: Execution, kind: str) -> None:
         order.status = kind
     else:
         order.status = FILLED if not remaining else PARTIALLY_FILLED if filled else NEW
-    order.current = execution.order if remaining else b""
+    order.current, order.book = execution.order if remaining else b"", execution.book_id
+    if not remaining:
+        order.ended_ms = execution.block.time_ms
     order.filled, order.remaining = amount_text(filled, decimals), amount_text(remaining, decimals)
     order.average_price = cached_price_text(execution.average_price)
 

@@ -1,8 +1,8 @@
 """Takes requests from FIX sessions: each is refused at once, or stored for ``rounds.py``.
 
-A request with a known identifier is never executed. If it has PossDupFlag or PossResend and the same fields, the client
-gets its order's status, or the earlier answer. Otherwise it is refused as a duplicate (FIX 4.4, volume 4, appendix D,
-matrices F.1.a and F.1.b).
+A request with a known identifier is never executed, unless its session may reuse a finished order's. If it has
+PossDupFlag or PossResend and the same fields, the client gets its order's status, or the earlier answer. Otherwise it
+is refused as a duplicate (FIX 4.4, volume 4, appendix D, matrices F.1.a and F.1.b).
 
 Requests stay in the store, so each session has a quota. Beyond it nothing is stored but valid cancellations, which may
 use as much again.
@@ -16,13 +16,19 @@ from operator import ge
 from typing import Final
 
 from p2pledger.services.fix.gateway.config import Right, SessionConfig
-from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, named, refusal_of, tags
+from p2pledger.services.fix.gateway.field_table import named, tags
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, account_of, drop, refusal_of, require_supported
+from p2pledger.services.fix.gateway.fills import parties_of
+from p2pledger.services.fix.gateway.identifiers import firm_of, sender_of
+from p2pledger.services.fix.gateway.inquiries import INQUIRIES, Inquiries
 from p2pledger.services.fix.gateway.market import account_text
+from p2pledger.services.fix.gateway.market_data import MarketData
 from p2pledger.services.fix.gateway.orders import check_change, check_order
 from p2pledger.services.fix.gateway.post_trade import check_allocation, check_trade, is_cancellation
 from p2pledger.services.fix.gateway.records import digest_of, digest_of_request, packed, unpacked
-from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, ORDER_STATUS, REJECTED, execution_report, terms_of
+from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, REJECTED, routed, terms_of
 from p2pledger.services.fix.gateway.rows import Order, Request, State
+from p2pledger.services.fix.gateway.selection import check_selection
 from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import (
     ROUTING_TAGS,
@@ -42,11 +48,14 @@ _MAX_UNANSWERED: Final = 32_768
 _MAX_UNANSWERED_BYTES: Final = 32 * 2**20
 """The same for all requests without an answer, which are in memory. Their executions may wait for an index."""
 _MESSAGES: Final = {
-    **dict.fromkeys("DFGH", (Right.ORDERS, Tag.ClOrdID)),
+    **dict.fromkeys("DFGHq", (Right.ORDERS, Tag.ClOrdID)),
+    "AF": (Right.ORDERS, Tag.MassStatusReqID),
+    "x": (Right.ORDERS, Tag.SecurityReqID),
+    "V": (Right.MARKET_DATA, Tag.MDReqID),
     "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
     "J": (Right.TRADE_CAPTURE, Tag.AllocID),
 }
-"""The right that each needs, and the field that identifies it."""
+"""The right that each needs, and the field that identifies it. The security list comes with market data too."""
 _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
 """Of a header field such as SenderSubID, which every report about the request repeats."""
@@ -73,6 +82,19 @@ class Intake(Application):
     def __init__(self, tenant: Tenant) -> None:
         self._tenant, self._records = tenant, tenant.records
         self._warned: set[str] = set()
+        self.market_data = MarketData()
+        self.inquiries = {name: Inquiries(tenant, self.market_data, name) for name in tenant.configs}
+
+    def on_logout(self, session: Session) -> None:
+        self.inquiries[session.name].drop(session)
+        self._tenant.abandon(session.name)
+
+    def on_gap(self, session: Session) -> None:
+        self.market_data.start_again(session)
+
+    def on_reset(self, session: Session) -> bool:
+        self.market_data.start_again(session)
+        return True
 
     async def ready(self, session: Session) -> None:
         while any(map(ge, self._records.backlog(session.name), (MAX_WAITING, _MAX_UNANSWERED, _MAX_UNANSWERED_BYTES))):
@@ -87,7 +109,7 @@ class Intake(Application):
             drop(message.header, config.ignored_tags)
         right, kind = _MESSAGES[message.type]
         reference = message.get(kind)
-        if right not in config.rights:
+        if right not in config.rights and not (message.type == "x" and Right.MARKET_DATA in config.rights):
             raise BusinessReject(BusinessReason.NOT_AUTHORIZED, f"This session lacks the right {right}", reference[:64])
         if message.type == "H":
             return self._report_status(session.name, message)
@@ -95,20 +117,32 @@ class Intake(Application):
             raise BusinessReject(BusinessReason.CONDITIONALLY_REQUIRED_FIELD_MISSING, f"{named(kind)} is missing")
         if not _IDENTIFIER.fullmatch(reference):
             raise Reject(Reason.VALUE_IS_INCORRECT, kind, f"{named(kind)} must be 1 to 64 printable ASCII characters")
-        for tag in ROUTING_TAGS if message.is_routed else ():
+        is_routed = message.is_routed
+        for tag in ROUTING_TAGS if is_routed else ():
             if len(message.header.get(tag)) > _MAX_ROUTE_LENGTH:
                 raise Reject(Reason.VALUE_IS_INCORRECT, tag, f"{named(tag)} has over {_MAX_ROUTE_LENGTH} characters")
-        if (earlier := self._records.named(session.name, kind, reference)) is not None:
-            return self._repeat(earlier, message, is_same=digest_of_request(earlier) == digest_of(message))
-        number, at_ms = self._records.next_number(), _first_sent_ms(message, tenant.clock.utc_ms())
-        request = Request(number, tenant.config.comp_id, session.name, +kind, reference, b"", at_ms, packed(message))
-        request.type = message.type
+        if message.type in INQUIRIES:
+            return self.inquiries[session.name].add(session, message)
+        identifiers, firm = tenant.identifiers[session.name], firm_of(message) if is_routed else ""
+        (earlier, key), at_ms = identifiers.find(kind, firm, reference), _first_sent_ms(message, tenant.clock.utc_ms())
+        if earlier is not None:
+            if not identifiers.is_finished(earlier, message, at_ms):
+                return self._repeat(earlier, message, is_same=digest_of_request(earlier) == digest_of(message))
+            if message.header.flag(Tag.PossResend):  # With a new TransactTime, it may be the old order or a new one.
+                return self._repeat(earlier, message, is_same=False)
+        if is_dated := config.reuses_order_ids and kind == Tag.ClOrdID:
+            key = identifiers.dated(key, message, at_ms)
+        number = self._records.next_number()
+        request = Request(number, tenant.config.comp_id, session.name, +kind, key, b"", at_ms, packed(message))
+        request.type, request.is_routed = message.type, is_routed
+        if firm or is_dated:
+            identifiers.add(request, firm)
         try:
             self._check(request, message, config)
         except (Refusal, Reject) as error:
             self._charge(request, config.request_quota_bytes)
             return tenant.refuse(request, refusal_of(error), is_at_once=True)
-        cancels = message.type == "F" or (message.type == "AE" and is_cancellation(message))
+        cancels = message.type in ("F", "q") or (message.type == "AE" and is_cancellation(message))
         self._charge(request, config.request_quota_bytes * (2 if cancels else 1))
         self._records.save(request)
         return tenant.notify(session.name)
@@ -121,7 +155,7 @@ class Intake(Application):
             _log.warning("%s has used %d MiB for requests: raise request_quota_mib", request.session, used >> 20)
         if used >= quota_bytes:
             text = "This session has used up its request_quota_mib"
-            raise BusinessReject(BusinessReason.OTHER, text, request.reference)
+            raise BusinessReject(BusinessReason.OTHER, text, request.identifier)
 
     def _check(self, request: Request, message: Message, config: SessionConfig) -> None:
         """Check a new request, and link it to its order or trade."""
@@ -133,6 +167,8 @@ class Intake(Application):
                 check_order(message, config)
                 terms[Tag.Account] = account_text(config, account_of(message))
                 order.terms, order.remaining = packed(terms), message[Tag.OrderQty]
+                if Tag.NoPartyIDs in message.values:
+                    order.parties = parties_of(message)
             finally:
                 self._records.save(order)
         elif message.type in ("F", "G"):
@@ -144,19 +180,25 @@ class Intake(Application):
             cancels = (each for each in self._records.unanswered(order.number) if each.type == "F")
             if any(each.state not in (State.REFUSED, State.HELD) for each in cancels):
                 raise Refusal(Cause.PENDING_CANCEL, "a cancellation of the order is pending")
+        elif message.type == "q":
+            check_selection(message, config)
         elif message.type == "AE":
             check_trade(message)
             if is_cancellation(message):
-                request.chain = self._trade_named(request.session, message[Tag.TradeReportRefID])
+                request.chain = self._trade_named(request.session, message, message[Tag.TradeReportRefID])
         else:
             text = check_allocation(message)
-            if _LEDGER_ID.fullmatch(text) and not self._records.named(request.session, Tag.TradeReportID, text):
+            if _LEDGER_ID.fullmatch(text) and not self._find(request.session, message, Tag.TradeReportID, text):
                 request.target = bytes.fromhex(text)
             else:
-                request.chain = self._trade_named(request.session, text)
+                request.chain = self._trade_named(request.session, message, text)
 
-    def _trade_named(self, session: str, reference: str) -> int:
-        if (found := self._records.named(session, Tag.TradeReportID, reference)) is None or found.chain:
+    def _find(self, session: str, message: Message, kind: int, identifier: str) -> Request | None:
+        """Return an earlier request of the firm that has sent a message."""
+        return self._tenant.identifiers[session].find(kind, firm_of(message), identifier)[0]
+
+    def _trade_named(self, session: str, message: Message, reference: str) -> int:
+        if (found := self._find(session, message, Tag.TradeReportID, reference)) is None or found.chain:
             raise Refusal(Cause.UNKNOWN_RECORD, f"this session has reported no trade {reference[:64]}")
         return found.number
 
@@ -164,9 +206,10 @@ class Intake(Application):
         """Find an order by any ClOrdID that it has had, or else by its OrderID."""
         found, order_id = None, message.get(Tag.OrderID)
         if tag in message:
-            found = self._records.named(session, Tag.ClOrdID, message[tag])
+            found = self._find(session, message, Tag.ClOrdID, message[tag])
         elif _LEDGER_ID.fullmatch(order_id):
             found = self._records.maker_of(bytes.fromhex(order_id))
+            found = found if found and sender_of(found) == firm_of(message) else None
         if found is None or not found.chain or (found.session, found.kind) != (session, Tag.ClOrdID):
             raise Refusal(Cause.UNKNOWN_RECORD, f"this session has no order with this {named(tag)}")
         order = self._records.order(found.chain)
@@ -180,8 +223,9 @@ class Intake(Application):
     def _report_status(self, session: str, message: Message) -> None:
         tenant = self._tenant
         try:
+            require_supported(message)
             order = self._order_of(session, message, Tag.ClOrdID)
-            report = execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {})
+            report = tenant.status_report(order, message)
         except Refusal as refusal:
             report = tenant.rejection(session, message, self._unknown_order(session, message), refusal)
         report[Tag.OrdStatusReqID] = message.get(Tag.OrdStatusReqID)[:128]
@@ -191,7 +235,7 @@ class Intake(Application):
         tenant, session = self._tenant, earlier.session
         order = self._records.order(earlier.chain) if earlier.kind == Tag.ClOrdID and earlier.chain else None
         if not (is_same and (message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend))):
-            refusal = Refusal(Cause.DUPLICATE, f"{named(earlier.kind)} {earlier.reference} was used before")
+            refusal = Refusal(Cause.DUPLICATE, f"{named(earlier.kind)} {earlier.identifier} was used before")
             if message.type == "D":
                 order = order or self._unknown_order(session, message)
             elif message.type in ("F", "G"):
@@ -201,11 +245,11 @@ class Intake(Application):
                     order = None
             answer = tenant.rejection(session, message, order, refusal)
             if message.type == "D":
-                answer[Tag.ClOrdID] = earlier.reference
+                answer[Tag.ClOrdID] = earlier.identifier
             tenant.send(session, answer)
         elif earlier.answer:
-            answer = unpacked(earlier.answer)
+            answer = routed(unpacked(earlier.answer), message)
             answer.header[Tag.PossResend] = True
             tenant.send(session, answer)
         elif order is not None:
-            tenant.send(session, execution_report(order, ORDER_STATUS, tenant.clock.utc_ms(), {}))
+            tenant.send(session, tenant.status_report(order, message))

@@ -2,36 +2,49 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
-from typing import Final
+from typing import Final, TypeVar
 
 import trio
 
 from p2pledger.client.access.remote import TableReader, table_rows
-from p2pledger.client.api.client import Client
+from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.ledger import all_decimals, all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.signing import keys_for
 from p2pledger.engine.ledger.tables import Table
+from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
 from p2pledger.market.conditions.membership import SuccessorRow
 from p2pledger.market.reading.days import calendar_of
-from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
-from p2pledger.primitives.names import asset_text, suggestion
+from p2pledger.primitives.names import asset_text, isin_is_valid, suggestion
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
-from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, named, symbol_of, tags
-from p2pledger.services.fix.message import Fields
+from p2pledger.services.fix.gateway.field_table import named, tags
+from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of, symbol_of
+from p2pledger.services.fix.message import Fields, Reject, Value
 from p2pledger.services.fix.tags import Tag
 
 _CACHE_S: Final = 5.0
 _OF_BOOKS: Final = tags("ExDestination SecurityExchange Symbol SecurityID SecurityIDSource Currency SettlCurrency")
+_OF_VENUES: Final = Tag.ExDestination, Tag.SecurityExchange, Tag.MarketID
+_MAX_FOUND: Final = 20_000
+PATIENCE_S: Final = 10.0
+"""For the answer to a request that changes nothing."""
+_RETRY_S: Final = 0.2
+_T = TypeVar("_T")
+
+
+def is_transient(error: Exception) -> bool:
+    """Return whether an error concerns the node or the signer, and not the request."""
+    return error.code in ("not_ready", "busy") if isinstance(error, InvalidInput) else isinstance(error, P2PLedgerError)
 
 
 def code_of(asset: bytes) -> str:
@@ -72,7 +85,7 @@ class Market:
         elif any(ALL in each.accounts for each in config.sessions):
             raise BadConfiguration(f'only a venue\'s sessions have the account "{ALL}"', hint="List the accounts")
         else:
-            trading = (each for each in config.sessions if each.rights != {"drop_copy"})
+            trading = (each for each in config.sessions if each.signs)
             signers += {market.accounts[name] for each in trading for name in each.accounts.values()}
         await keys_for(client, signers, [keypair], market._names)
         assets = [asset_text(asset) for asset in market._names.decimals]
@@ -109,6 +122,37 @@ class Market:
     def name_of(self, account: bytes) -> str:
         return self._called.get(account) or account.hex()
 
+    def code_of(self, venue: bytes) -> str:
+        """Return the value by which ExDestination or SecurityExchange names a venue."""
+        name = self._config.mic if venue == self._venue and self._config.mic else self.name_of(venue)
+        return name if name.isascii() and len(name) <= 64 else venue.hex()
+
+    def instrument_of(self, line: BookLine) -> dict[int, Value]:
+        """Return the fields that name a book, in the specification's order."""
+        code = code_of(line.security)
+        isin: dict[int, Value] = {Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if isin_is_valid(code) else {}
+        return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
+
+    async def patiently(self, ask: Callable[[], Awaitable[_T]]) -> _T:
+        """Ask again through a change of the node. Raises Refusal in place of the client's errors."""
+        failure: Exception | None = None
+        with trio.move_on_after(PATIENCE_S):
+            while True:
+                try:
+                    if isinstance(failure, ConnectionLost):
+                        await self.client.reconnect()
+                    return await ask()
+                except (Refusal, Reject, StorageFailed):
+                    raise
+                except P2PLedgerError as error:
+                    if not is_transient(error) or error.code in ("unknown_book", "not_entitled"):
+                        raise Refusal(
+                            Cause.INSTRUMENT if error.code == "unknown_book" else Cause.OTHER, error.what
+                        ) from None
+                    failure = error
+                await trio.sleep(_RETRY_S)
+        raise Refusal(Cause.UNAVAILABLE, f"the ledger does not answer{f': {failure}' if failure else ''}")
+
     def decimals(self, asset: bytes) -> int:
         return self._names.decimals[asset]
 
@@ -136,7 +180,7 @@ class Market:
         venue, symbol, isin = await self._venue_of(message), symbol_of(message), isin_of(message)
         if not symbol and not isin:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
-        found = await self._listed(venue, symbol, isin)
+        found = await self.listed(venue, symbol, isin)
         if not found:
             wanted = " with ISIN ".join(text[:64] for text in (symbol, isin) if text)
             raise Refusal(Cause.INSTRUMENT, f"{self.name_of(venue)} has no book {wanted}")
@@ -150,9 +194,27 @@ class Market:
             raise Refusal(Cause.INSTRUMENT, f"{isin} has the books {symbols}: give {named(Tag.Symbol)}")
         return found[0]
 
+    async def search(self, message: Fields) -> list[BookLine]:
+        """Return all present books that fit a message. Without a venue in it, a broker gets those of every venue."""
+        symbol, isin = symbol_of(message), isin_of(message)
+        venue = await self._venue_of(message) if self.is_venue or any(map(message.__contains__, _OF_VENUES)) else b""
+        found: list[BookLine] = []
+        if symbol or isin:
+            self._books.pop((venue, symbol, isin), None)
+            found = await self.listed(venue, symbol, isin)
+        else:
+            page = (await self.client.books(venue=venue)).statement
+            while page.next:
+                found += page.lines
+                if len(found) >= _MAX_FOUND:
+                    raise Refusal(Cause.LIMIT, f"there are over {_MAX_FOUND} books: name a venue or a security")
+                page = (await self.client.books(venue=venue, after=page.next)).statement
+            found += page.lines
+        return [line for line in found if message.get(Tag.Currency) in ("", code_of(line.money))]
+
     async def _venue_of(self, message: Fields) -> bytes:
         venues = set()
-        for tag in (Tag.ExDestination, Tag.SecurityExchange):
+        for tag in _OF_VENUES:
             if text := message.get(tag):
                 try:
                     is_default = text == self._config.mic or (self.is_venue and text == self._config.comp_id)
@@ -162,10 +224,12 @@ class Market:
                 if len(venues) > 1 or (self.is_venue and self.party not in venues):
                     raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} names another venue")
         if not venues and not self._venue:
-            raise Refusal(Cause.INSTRUMENT, f"{named(Tag.ExDestination)} is missing: it names the venue")
+            what = f"{named(Tag.ExDestination)} or {named(Tag.SecurityExchange)} is missing: it names the venue"
+            raise Refusal(Cause.INSTRUMENT, what)
         return venues.pop() if venues else self._venue
 
-    async def _listed(self, venue: bytes, symbol: str, isin: str) -> list[BookLine]:
+    async def listed(self, venue: bytes, symbol: str, isin: str) -> list[BookLine]:
+        """Return the books of a symbol or an ISIN, as they were some seconds ago."""
         if (found := self._books.get((venue, symbol, isin))) is not None:
             return found
         found = []
@@ -204,7 +268,7 @@ class Market:
         symbol, isin = symbol_of(message), isin_of(message)
         if not symbol and not isin:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
-        book = next(iter(await self._listed(self._venue, symbol, "")), None) if symbol and self._venue else None
+        book = next(iter(await self.listed(self._venue, symbol, "")), None) if symbol and self._venue else None
         if book is not None:
             security = await self.asset(asset_text(book.security))
         else:  # Beside an ISIN, a symbol that the ledger does not know is a description.
@@ -215,7 +279,7 @@ class Market:
 
     async def books_of(self, security: bytes) -> list[BookLine]:
         """Return a security's books at the tenant's venue."""
-        return await self._listed(self._venue, "", asset_text(security)) if self._venue else []
+        return await self.listed(self._venue, "", asset_text(security)) if self._venue else []
 
     async def calendar(self, security: bytes, name: str = "") -> CalendarRow:
         """Return the calendar of this name, or else that of the security's register."""

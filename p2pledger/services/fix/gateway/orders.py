@@ -7,21 +7,21 @@ from typing import Final
 from p2pledger.market.reading.days import close_of
 from p2pledger.primitives.market.trading import EnterTradingOrder, SelfTradePolicy, TimeInForce
 from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 from p2pledger.services.fix.gateway.config import SessionConfig
+from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import (
-    COMMON,
+    ISIN,
     SIDES,
     Cause,
     Refusal,
     account_of,
     day,
     isin_of,
-    named,
     require_positive,
     require_supported,
     symbol_of,
-    tags,
     units,
 )
 from p2pledger.services.fix.gateway.market import Market, account_text
@@ -40,30 +40,18 @@ TIMES_IN_FORCE: Final = {
 }
 _SELF_TRADE: Final = {"1": SelfTradePolicy.CANCEL_INCOMING, "2": SelfTradePolicy.CANCEL_RESTING}
 _EXPIRIES: Final = Tag.ExpireTime, Tag.ExpireDate
-_PRICE_TYPES: Final = {1: "2", 100: "1"}
+_DATES: Final = Tag.TradeDate, Tag.SettlDate
+_IN_PLACE_OF_A_PRICE: Final = Tag.Yield, Tag.Spread
+PRICE_TYPES: Final = {1: "2", 100: "1"}
 """By ``quoted_per``: per unit, or a percentage."""
-
-_OF_CANCELS: Final = COMMON | tags("OrigClOrdID ClOrdLinkID OrderQty ExDestination SecurityExchange")
-_OF_ORDERS: Final = _OF_CANCELS | tags("Price ExpireTime ExpireDate ManualOrderIndicator TradeOriginationDate")
-_CHOICES: Final[dict[int, tuple[str, ...]]] = {
-    Tag.Side: tuple(SIDES),
-    Tag.OrdType: (MARKET, LIMIT),
-    Tag.TimeInForce: tuple(TIMES_IN_FORCE),
-    Tag.SelfMatchPreventionInstruction: tuple(_SELF_TRADE),
-    Tag.HandlInst: ("1", "2"),
-    Tag.SettlType: ("0", "1"),
-    Tag.QtyType: ("0",),
-    Tag.CashMargin: ("1",),
-    Tag.LocateReqd: ("N",),
-    Tag.ForexReq: ("N",),
-}
 
 
 def check_order(message: Message, session: SessionConfig) -> None:
     """Refuse a D or a G for any fault that shows without the ledger."""
-    require_supported(message, _OF_ORDERS, _CHOICES)
+    require_supported(message)
     require_positive(message, Tag.OrderQty, Cause.QUANTITY)
-    _price(message)
+    if not _price(message) and (tag := next(filter(message.__contains__, _IN_PLACE_OF_A_PRICE), None)):
+        raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} sets no limit: give {named(Tag.Price)}")
     _time_in_force(message)
     isin_of(message)
     if message.type == "D":
@@ -73,7 +61,7 @@ def check_order(message: Message, session: SessionConfig) -> None:
 def check_change(message: Message, terms: Fields, session: SessionConfig) -> None:
     """Refuse an F or a G that does not describe the order with these terms."""
     if message.type == "F":
-        require_supported(message, _OF_CANCELS, _CHOICES)
+        require_supported(message)
     else:
         check_order(message, session)
     given = {
@@ -82,6 +70,8 @@ def check_change(message: Message, terms: Fields, session: SessionConfig) -> Non
         Tag.SecurityID: isin_of(message),
         Tag.Account: account_of(message),
     }
+    if terms.get(Tag.SecurityIDSource) != ISIN:
+        del given[Tag.SecurityID]
     for tag, text in given.items():
         if text and (known := symbol_of(terms) if tag == Tag.Symbol else terms.get(tag)) not in ("", text):
             raise Refusal(Cause.MISMATCH, f"{named(tag)} of the order is {known}")
@@ -116,14 +106,30 @@ async def _expiry_ms(market: Market, message: Message, book: BookLine) -> int:
     return max(1, close_of(await market.calendar(book.security, book.calendar), day(message, Tag.ExpireDate)))
 
 
+async def _end_of_dates_ms(market: Market, message: Message, book: BookLine, now_ms: int) -> int:
+    """Return the expiry of an order with TradeDate or SettlDate. A fill settles at once, so both must be today."""
+    calendar = await market.calendar(book.security, book.calendar)
+    today, time_in_force = calendar.day_of(now_ms), _time_in_force(message)
+    for tag in filter(message.__contains__, _DATES):
+        if day(message, tag) != today:
+            raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} must be today, {day_text(today)}: a fill settles at once")
+        if time_in_force is TimeInForce.GTC:
+            raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} needs {named(Tag.TimeInForce)} = 0, 3 or 4")
+    return close_of(calendar, today) if time_in_force is TimeInForce.DAY else 0
+
+
 async def trading_order(
-    market: Market, message: Message, account: bytes, salt: bytes, replaces: bytes
+    market: Market, message: Message, account: bytes, salt: bytes, replaces: bytes, now_ms: int
 ) -> EnterTradingOrder:
     """Return the operation of a message that ``check_order`` has passed."""
     book = await market.book(message)
-    if message.get(Tag.PriceType) not in ("", _PRICE_TYPES.get(book.quoted_per)):
+    if message.get(Tag.PriceType) not in ("", PRICE_TYPES.get(book.quoted_per)):
         what = f"{named(Tag.PriceType)} is not supported: the book quotes a price for {book.quoted_per} units"
         raise Refusal(Cause.UNSUPPORTED, what)
+    if Tag.TradeDate in message.values or Tag.SettlDate in message.values:
+        expires_ms = await _end_of_dates_ms(market, message, book, now_ms)
+    else:
+        expires_ms = await _expiry_ms(market, message, book) if message.get(Tag.TimeInForce) == GOOD_TILL_DATE else 0
     signer = market.party if market.is_venue else account
     return EnterTradingOrder(
         by=signer,
@@ -133,7 +139,7 @@ async def trading_order(
         quantity=units(message, Tag.OrderQty, book.security_decimals, Cause.QUANTITY),
         price=_price(message),
         time_in_force=_time_in_force(message),
-        expires_ms=await _expiry_ms(market, message, book) if message.get(Tag.TimeInForce) == GOOD_TILL_DATE else 0,
+        expires_ms=expires_ms,
         self_trade=_SELF_TRADE[message.get(Tag.SelfMatchPreventionInstruction, "1")],
         reference=message[Tag.ClOrdID],
         account=b"" if signer == account else account,

@@ -20,19 +20,17 @@ from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.fix.gateway.config import SessionConfig
+from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import (
-    COMMON,
     SIDES,
     Cause,
     Refusal,
     account_of,
     day,
-    named,
     party_in_role,
     positive,
     require_supported,
     required,
-    tags,
     units,
     walk,
 )
@@ -45,33 +43,15 @@ _BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
 _CONTRA_FIRM: Final = 17
 _MAX_REFERENCE_BYTES: Final = 35
 _MAX_ALLOCATIONS: Final = 128
-
-_OF_BOTH: Final = COMMON | tags(
-    """TradeDate SettlDate GrossTradeAmt NetMoney AccruedInterestAmt LastQty LastPx LastMkt SecurityExchange ExecID
-    SecondaryExecID TradeID PreviouslyReported OrderQty"""
-)
-_OF_TRADES: Final = _OF_BOTH | tags(
-    """TradeReportID TradeReportRefID TrdMatchID NoSides MatchStatus AggressorIndicator NumDaysInterest NoRootPartyIDs
-    RootPartyID RootPartyIDSource RootPartyRole NoRootPartySubIDs RootPartySubID RootPartySubIDType"""
-)
-_OF_ALLOCATIONS: Final = _OF_BOTH | tags(
-    """AllocID AllocNoOrdersType NoOrders NoExecs LastCapacity Quantity AvgPx NoAllocs TotNoAllocs AllocAccount AllocQty
-    AllocPrice AllocAvgPx IndividualAllocID AllocText NoNestedPartyIDs NestedPartyID NestedPartyIDSource
-    NestedPartyRole NoNestedPartySubIDs NestedPartySubID NestedPartySubIDType"""
-)
-_CHOICES: Final[dict[int, tuple[str, ...]]] = {
-    Tag.Side: tuple(SIDES),
-    Tag.SettlType: ("0", "6", *_BUSINESS_DAYS),
-    Tag.PriceType: ("1", "2"),
-    Tag.QtyType: ("0",),
-    Tag.TradeReportTransType: ("0", "1"),
-    Tag.TradeReportType: ("0", "6"),
-    Tag.TrdType: ("0", "1", "22"),  # Regular, block, privately negotiated.
-    Tag.ExecType: ("0", "F", "4", "H"),
-    Tag.AllocTransType: ("0",),
-    Tag.AllocType: ("1", "2"),
-    Tag.LastFragment: ("Y",),
+_SAME_AS: Final[dict[int, int]] = {
+    Tag.SideLastQty: Tag.LastQty,
+    Tag.SideCurrency: Tag.Currency,
+    Tag.SideSettlCurrency: Tag.SettlCurrency,
+    Tag.SideGrossTradeAmt: Tag.GrossTradeAmt,
+    Tag.SettlCurrAmt: Tag.NetMoney,
+    Tag.TotalAccruedInterestAmt: Tag.AccruedInterestAmt,
 }
+"""A trade has one currency, and each side has all of it."""
 
 
 def is_cancellation(report: Message) -> bool:
@@ -80,7 +60,7 @@ def is_cancellation(report: Message) -> bool:
 
 def check_trade(report: Message) -> None:
     """Refuse an AE for any fault that shows without the ledger."""
-    require_supported(report, _OF_TRADES, _CHOICES)
+    require_supported(report)
     if is_cancellation(report):
         required(report, Tag.TradeReportRefID)
         return
@@ -88,6 +68,7 @@ def check_trade(report: Message) -> None:
         what = f"{named(Tag.TradeReportRefID)} or {named(Tag.ExecType)} is that of a cancellation"
         raise Refusal(Cause.UNSUPPORTED, f"{what}, which needs {named(Tag.TradeReportTransType)} = 1")
     positive(report, Tag.LastQty, Cause.QUANTITY)
+    _agreed(report, Tag.LastQty)
     positive(report, Tag.LastPx, Cause.PRICE)
     day(report, Tag.TradeDate)
     sides = [required(each, Tag.Side) for each in report.group(Tag.NoSides)]
@@ -100,15 +81,16 @@ def check_trade(report: Message) -> None:
 
 
 def _agreed(message: Message, *wanted: Tag) -> Fields:
-    """Return these fields, wherever they stand in the message."""
+    """Return these fields, wherever and under whichever name they stand in the message."""
     found = Fields()
-    for tag, text in walk(message):
-        if tag in wanted:
+    for given, text in walk(message):
+        if (tag := _SAME_AS.get(given, given)) in wanted:
             is_number = tag not in (Tag.Currency, Tag.SettlCurrency)
             if tag in found and (
-                found.decimal(tag) != Fields({tag: text}).decimal(tag) if is_number else found[tag] != text
+                found.decimal(tag) != Fields({given: text}).decimal(given) if is_number else found[tag] != text
             ):
-                raise Refusal(Cause.MISMATCH, f"{named(tag)} has two values")
+                names = " or ".join(named(each) for each, same in [(tag, tag), *_SAME_AS.items()] if same == tag)
+                raise Refusal(Cause.MISMATCH, f"{names} has two values")
             found[tag] = text
     return found
 
@@ -127,6 +109,9 @@ def _cash(message: Message, exact: Fraction, decimals: int) -> int:
     interest = 0
     if Tag.AccruedInterestAmt in given and given.decimal(Tag.AccruedInterestAmt):
         interest = units(given, Tag.AccruedInterestAmt, decimals, Cause.PRICE)
+    has_rate = any(tag == Tag.AccruedInterestRate and text.strip("-0.") for tag, text in walk(message))
+    if has_rate and Tag.AccruedInterestAmt not in given:
+        raise Refusal(Cause.PRICE, f"{named(Tag.AccruedInterestRate)} needs {named(Tag.AccruedInterestAmt)}")
     gross = {units(given, Tag.GrossTradeAmt, decimals, Cause.PRICE)} if Tag.GrossTradeAmt in given else set()
     if Tag.NetMoney in given:
         gross.add(units(given, Tag.NetMoney, decimals, Cause.PRICE) - interest)
@@ -199,7 +184,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
 
 def check_allocation(message: Message) -> str:
     """Refuse a J for any fault that shows without the ledger, and return the text that names its trade."""
-    require_supported(message, _OF_ALLOCATIONS, _CHOICES)
+    require_supported(message)
     shares = message.group(Tag.NoAllocs)
     if not 0 < len(shares) <= _MAX_ALLOCATIONS:
         raise Refusal(Cause.OTHER, f"{named(Tag.NoAllocs)} must be from 1 to {_MAX_ALLOCATIONS}")
@@ -220,6 +205,14 @@ def check_allocation(message: Message) -> str:
     if len(trades) > 1:
         raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.NoExecs)} must be 1: each trade is allocated by itself")
     return trades[0]
+
+
+def _require_parts(message: Message, payment: Fraction) -> None:
+    """The ledger divides the payment by quantity. It cannot follow another division, nor a sender's rounding."""
+    price = payment / positive(message, Tag.Quantity, Cause.QUANTITY)
+    for each in message.group(Tag.NoAllocs):
+        if positive(each, Tag.AllocNetMoney, Cause.PRICE) != price * positive(each, Tag.AllocQty, Cause.QUANTITY):
+            raise Refusal(Cause.PRICE, f"{named(Tag.AllocNetMoney)} is not the account's exact part of the payment")
 
 
 async def find_instruction(market: Market, identifier: bytes) -> InstructionStatement | None:
@@ -266,4 +259,6 @@ async def allocation(market: Market, session: SessionConfig, message: Message, b
         )
         for each in message.group(Tag.NoAllocs)
     ]
+    if any(Tag.AllocNetMoney in each for each in message.group(Tag.NoAllocs)):
+        _require_parts(message, Fraction(payment.amount, 10**payment.decimals) if payment else Fraction())
     return AllocateBlock(block, account, security, tuple(shares))

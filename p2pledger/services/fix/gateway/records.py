@@ -1,4 +1,4 @@
-"""A tenant's rows in the FIX store. Requests stay for ever, so a session's identifier is never used twice."""
+"""A tenant's rows in the FIX store. Requests stay for ever, so that a repeated identifier is always recognised."""
 
 from __future__ import annotations
 
@@ -126,9 +126,9 @@ class Records:
         return self._rows.queue(session).numbers[state]
 
     def waiting(self, session: str, state: State, limit: int) -> list[Request]:
-        """Return a session's oldest requests that are held, queued or signed; not those that wait for a held one."""
+        """Return a session's oldest requests in a state; not those that wait for a held one."""
         requests = map(self.request, sorted(self.in_state(session, state)))
-        if state != State.QUEUED or not (held := self.in_state(session, State.HELD)):
+        if state not in (State.QUEUED, State.URGENT) or not (held := self.in_state(session, State.HELD)):
             return list(islice(requests, limit))
 
         def is_free(request: Request) -> bool:
@@ -141,8 +141,9 @@ class Records:
     def backlog(self, session: str) -> tuple[int, int, int]:
         """Return how many requests of a session lack an outcome, how many lack an answer, and the bytes of those."""
         queue = self._rows.queue(session)
-        held, queued, signed, executed, refused = map(len, queue.numbers.values())
-        return held + queued + signed, held + queued + signed + executed + refused, queue.size_bytes
+        urgent, held, queued, signed, executed, refused = map(len, queue.numbers.values())
+        waiting = urgent + held + queued + signed
+        return waiting, waiting + executed + refused, queue.size_bytes
 
     def unanswered(self, chain: int) -> list[Request]:
         numbers = self._rows.of_chain(chain)
@@ -154,6 +155,10 @@ class Records:
     def open_order(self, current: bytes) -> Order | None:
         row = self._rows.open_order(self._tenant, current)
         return None if row is None else Order(*row)
+
+    def open_orders(self, session: str, before: int) -> list[int]:
+        """Return the numbers of a session's open and pending orders that came before a request, the oldest first."""
+        return sorted(filter(before.__gt__, self._rows.open_orders(self._tenant, session)))
 
     def accounts_in_use(self) -> set[bytes]:
         """Return the accounts for which reports are still to come."""

@@ -1,4 +1,4 @@
-"""Writes the gateway's answers: ExecutionReport (8), OrderCancelReject (9), AR and P."""
+"""Writes the gateway's answers: ExecutionReport (8), OrderCancelReject (9), OrderMassCancelReport (r), AR and P."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ _ALLOC_REJ_CODES: Final = {
 _OTHER: Final = 99
 _ALLOC_OTHER: Final = 7
 _ALLOC_RECEIVED: Final = 3
-_PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
+PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
 
 
 def explained(code: int, rule: str) -> str:
@@ -127,6 +127,13 @@ def terms_of(message: Message) -> Message:
     if message.is_routed:
         terms.header.update(message.reply_header())
     return terms
+
+
+def routed(report: Message, request: Message) -> Message:
+    """Address a report to the desk that has asked, which need not be the one that entered the order."""
+    if request.is_routed:
+        report.header = Fields(request.reply_header())
+    return report
 
 
 def execution_report(order: Order, kind: str, time_ms: int, more: Mapping[int, Value]) -> Message:
@@ -157,9 +164,14 @@ def rejection(request: Message, order: Order | None, refusal: Refusal, version: 
         assert order is not None
         kind = ORDER_STATUS if request.type == "H" else CANCELED if cause is Cause.NOT_FILLED else REJECTED
         code = (_ORD_REJ_REASONS if is_44 else _ORD_REJ_REASONS_5).get(cause, _OTHER)
-        return execution_report(
-            order, kind, time_ms, {Tag.OrdRejReason: None if kind == CANCELED else code, Tag.Text: text}
-        )
+        more: dict[int, Value] = {Tag.OrdRejReason: None if kind == CANCELED else code, Tag.Text: text}
+        return routed(execution_report(order, kind, time_ms, more), request)
+    if request.type == "q":
+        # FIX 4.4 defines 99 for a field of one character, so engines refuse it.
+        code = 1 if cause is Cause.INSTRUMENT else 0 if is_44 or refusal.tag == Tag.MassCancelRequestType else _OTHER
+        report = mass_cancel_report(request, version, time_ms, None)
+        report.update({Tag.MassCancelResponse: 0, Tag.MassCancelRejectReason: code, Tag.Text: text})
+        return report
     if request.type == "AE":
         code = _TRADE_REJECT_REASONS.get(cause, _OTHER)
         body = {Tag.ExecType: REJECTED, Tag.TrdRptStatus: 1, Tag.TradeReportRejectReason: code}
@@ -190,11 +202,24 @@ def pending(request: Message, order: Order | None, reason: str, time_ms: int) ->
     if request.type == "J":
         return _allocation_answer(request, {Tag.AllocStatus: _ALLOC_RECEIVED}, text, time_ms)
     assert order is not None
-    kind = _PENDING[request.type]
+    kind = PENDING[request.type]
     more: dict[int, Value] = {Tag.OrdStatus: order.status if order.has_ended else kind, Tag.Text: text}
     if request.type != "D":
         more |= {Tag.ClOrdID: request[Tag.ClOrdID], Tag.OrigClOrdID: unpacked(order.terms)[Tag.ClOrdID]}
-    return execution_report(order, kind, time_ms, more)
+    return routed(execution_report(order, kind, time_ms, more), request)
+
+
+def mass_cancel_report(request: Message, version: str, time_ms: int, affected: int | None) -> Message:
+    identifier = f"G{secrets.token_hex(10)}"
+    body: dict[int, Value] = {
+        **_echo(request, (Tag.ClOrdID, Tag.SecondaryClOrdID, Tag.MassCancelRequestType, *_INSTRUMENT, Tag.Side)),
+        Tag.OrderID: identifier,
+        Tag.MassActionReportID: None if version == FIX44 else identifier,
+        Tag.MassCancelResponse: request[Tag.MassCancelRequestType][:128],
+        Tag.TotalAffectedOrders: affected,
+        Tag.TransactTime: format_timestamp(time_ms),
+    }
+    return Message("r", body, request.reply_header())
 
 
 def acceptance(request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int) -> Message:

@@ -21,6 +21,9 @@ all requests, the round waits. Otherwise the request is *held*: it is reported a
 ``watch`` submits the same bytes until they are executed, refused on record or expired. Transactions expire by height,
 and these submissions make the blocks that an idle network would not.
 
+The ledger replaces no order by one without a rest. So a replacement down to what has filled, or below, is signed as a
+cancellation: at once if the fills are known, and else after the ledger's refusal (matrices C.3.b and C.3.c).
+
 Successes of orders are reported by ``following.py``, in the ledger's order.
 """
 
@@ -30,6 +33,7 @@ import logging
 import os
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from decimal import Decimal
 from functools import partial
 from hashlib import sha256
 from typing import Final
@@ -43,14 +47,15 @@ from p2pledger.client.api.outbox import Kept
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.trading import CancelTradingOrder
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
-from p2pledger.services.fix.gateway.market import Market
+from p2pledger.services.fix.gateway.market import Market, is_transient
+from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.orders import trading_order
 from p2pledger.services.fix.gateway.post_trade import allocation, find_instruction, instruction, is_cancellation
 from p2pledger.services.fix.gateway.records import unpacked
@@ -66,6 +71,8 @@ _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
 _DRAFT_S: Final = 1.0
 """A draft costs a round trip, so later rounds share it. Any refusal ends that, so a new fee fails at most one round."""
+_NO_REST: Final = "the quantity must be above what has filled"
+"""The ledger's rule, which is part of a receipt and so never changes."""
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -86,17 +93,14 @@ def _signed(draft: Transaction, operations: Sequence[Operation], keypair: Keypai
     ]
 
 
-def _is_transient(error: Exception) -> bool:
-    """Return whether an error concerns the node or the signer, and not the request."""
-    return error.code in ("not_ready", "busy") if isinstance(error, InvalidInput) else isinstance(error, P2PLedgerError)
-
-
 class Rounds:
     """``run`` and ``watch`` may be called again after an error of the client."""
 
     def __init__(self, tenant: Tenant, market: Market, keypair: Keypair, session: str, max_order_age_s: int) -> None:
         self._tenant, self._records, self._market, self._keypair = tenant, tenant.records, market, keypair
         self._session, self._config, self._max_age_s = session, tenant.configs[session], max_order_age_s
+        self.mass_cancel = MassCancel(tenant, market, session)
+        self._urgent = tenant.records.in_state(session, State.URGENT)
         self._draft: tuple[float, Transaction] | None = None
         """Until when rounds take their fee and their last valid height from this transaction."""
 
@@ -105,8 +109,12 @@ class Rounds:
             if signed := self._records.waiting(self._session, State.SIGNED, MAX_ROUND):
                 await self._tenant.store.sync()
                 await self._submit(signed)
+            elif self._urgent and (urgent := self._records.waiting(self._session, State.URGENT, MAX_ROUND)):
+                await self._sign(urgent)
+            elif self._tenant.to_cancel[self._session]:
+                await self.mass_cancel.step_after_disconnection()
             elif queued := self._records.waiting(self._session, State.QUEUED, MAX_ROUND):
-                await self._sign(queued)
+                await (self._cancel_many(queued[0]) if queued[0].type == "q" else self._sign(queued))
             else:
                 await self._tenant.changed(self._session)
                 continue
@@ -124,8 +132,26 @@ class Rounds:
             self._tenant.notify(self._session)
             await trio.sleep(_RESUBMIT_S)
 
+    def _refusal(self, request: Request, error: Exception) -> Refusal:
+        """One request must not stop its session for ever. An error that concerns all requests is raised again."""
+        if isinstance(error, Refusal | Reject):
+            return refusal_of(error)
+        if is_transient(error):
+            raise error
+        trace = None if isinstance(error, P2PLedgerError) else error
+        _log.warning("%s: request %s failed: %s", self._session, request.identifier, error, exc_info=trace)
+        return Refusal(Cause.OTHER, f"the gateway failed: {error}")
+
+    async def _cancel_many(self, request: Request) -> None:
+        try:
+            await self.mass_cancel.step(request)
+        except Exception as error:
+            refusal = self._refusal(request, error)
+            with self._tenant.store.transaction():
+                self._tenant.refuse(request, refusal)
+
     async def _sign(self, queued: Sequence[Request]) -> None:
-        market = self._market
+        market, still_queued = self._market, self._records.in_state(self._session, State(queued[0].state))
         market.begin_round()
         made: list[tuple[Request, Operation]] = []
         refused: list[tuple[Request, Refusal]] = []
@@ -133,27 +159,20 @@ class Rounds:
         """By chain, the last request of this round that makes a record."""
         for request in queued:
             before = last.get(request.chain)
-            if before is not None and before.type != "D":
+            if (before is not None and before.type != "D") or request.type == "q":
                 break
             try:
                 made.append((request, await self._operation(request, before)))
                 if request.record:
                     last[request.chain or request.number] = request
-            except (Refusal, Reject) as error:
-                refused.append((request, refusal_of(error)))
-            except Exception as error:  # One request must not stop its session for ever.
-                if _is_transient(error):
-                    raise
-                is_ours = isinstance(error, P2PLedgerError)
-                _log.warning("%s: request %s failed: %s", self._session, request.reference, error, exc_info=not is_ours)
-                refused.append((request, Refusal(Cause.OTHER, f"the gateway failed: {error}")))
+            except Exception as error:
+                refused.append((request, self._refusal(request, error)))
         if any(refusal.cause is Cause.STALE for _, refusal in refused):
             await self._wait_for_streams()
         if made:
             refused += await self._attach_transactions(made)
         with self._tenant.store.transaction():
             # Meanwhile the stream may have answered some, if the store was restored.
-            still_queued = self._records.in_state(self._session, State.QUEUED)
             refused = [each for each in refused if each[0].number in still_queued]
             for request, _ in made:
                 if request.state == State.SIGNED and request.number in still_queued:
@@ -205,16 +224,16 @@ class Rounds:
     async def _operation(self, request: Request, before: Request | None) -> Operation:
         """Return the operation of a request, and note its account, record and target."""
         market, message = self._market, unpacked(request.message)
-        salt = salt_of(request.session, request.kind, request.reference)
         if request.type in ("AE", "J"):
             if request.type == "AE" and not is_cancellation(message):
+                salt = salt_of(request.session, request.kind, request.reference)
                 made = await instruction(market, self._config, message, salt)
                 request.account, request.record = made.by, made.id
                 return made
             if request.chain:
                 trade = self._records.request(request.chain)
                 if trade.cause or not trade.record:
-                    raise Refusal(Cause.UNKNOWN_RECORD, f"trade {trade.reference} was refused")
+                    raise Refusal(Cause.UNKNOWN_RECORD, f"trade {trade.identifier} was refused")
                 request.account, request.target = trade.account, trade.record
             if request.type == "AE":
                 return Cancel(request.target, request.account)
@@ -225,10 +244,14 @@ class Rounds:
             request.target, request.is_pipelined = before.record if before else self._head(order), before is not None
             if not request.target:
                 raise Refusal(Cause.TOO_LATE, "the order has ended")
-        if request.type == "F":
+            if request.type == "G" and Decimal(order.filled) >= message.decimal(Tag.OrderQty):
+                request.is_reduced_to_fills = True
+        if request.ends_order:
             request.account = before.account if before else self._records.request(order.number).account
             return CancelTradingOrder(market.party if market.is_venue else request.account, request.target)
-        if self._tenant.clock.utc_ms() - request.received_ms > self._max_age_s * 1_000:
+        if request.number < self._tenant.abandoned_before.get(self._session, 0):
+            raise Refusal(Cause.STALE, "the connection ended before the order reached the ledger")
+        if (now_ms := self._tenant.clock.utc_ms()) - request.received_ms > self._max_age_s * 1_000:
             raise Refusal(Cause.STALE, f"the order did not reach the ledger within {self._max_age_s} s")
         account = message.get(Tag.Account) if request.type == "D" else ""
         account = account or unpacked(self._records.order(request.chain).terms)[Tag.Account]
@@ -241,7 +264,8 @@ class Rounds:
                 message[Tag.Symbol] = None
             for tag in where:
                 message[tag] = message.get(tag) or first.get(tag)
-        entered = await trading_order(market, message, request.account, salt, request.target)
+        salt = salt_of(request.session, request.kind, request.reference)
+        entered = await trading_order(market, message, request.account, salt, request.target, now_ms)
         request.record = entered.id
         return entered
 
@@ -281,8 +305,10 @@ class Rounds:
                     unpaid = outcome
                 elif outcome.open_until or (outcome.code == Reason.TOO_FAR_AHEAD and not outcome.height):
                     self._tenant.hold(request, refusal_by_ledger(outcome))
-                elif self._was_premature(request, outcome, executed_height):
-                    request.state, request.signed, request.record = State.QUEUED, b"", b""
+                elif outcome.rule == _NO_REST or self._was_premature(request, outcome, executed_height):
+                    request.is_reduced_to_fills |= outcome.rule == _NO_REST
+                    request.state = State.URGENT if request.kind < 0 else State.QUEUED
+                    request.signed, request.record = b"", b""
                     self._records.save(request)
                 else:
                     request.awaits_end = outcome.code in _GONE
@@ -301,7 +327,7 @@ class Rounds:
             self._tenant.answer(request, acceptance(message, identifier, found, outcome.time_ms))
 
     def _was_premature(self, request: Request, outcome: Outcome, executed_height: int) -> bool:
-        if request.state == State.HELD and not (request.type == "F" and outcome.code in _GONE):
+        if request.state == State.HELD and not (request.ends_order and outcome.code in _GONE):
             return False  # Later requests have passed it.
         if outcome.code == Reason.EXPIRED or 0 < outcome.height < executed_height:
             return True

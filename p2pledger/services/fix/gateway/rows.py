@@ -39,9 +39,16 @@ Row: TypeAlias = tuple[Any, ...]
 """The fields of a ``Request`` or an ``Order``."""
 
 
+MASS_CANCEL: Final = -1
+ON_DISCONNECT: Final = -2
+"""The kinds of the gateway's own requests. That of a client's request is the tag of its identifier."""
+
+
 class State(IntEnum):
     """The progress of a request. The store's indexes name these numbers."""
 
+    URGENT = -2
+    """A queued cancellation of the gateway's own. It passes the other queued requests."""
     HELD = -1
     """Its transaction was refused without a trace on the ledger, so it may still be executed."""
     QUEUED = 0
@@ -56,7 +63,7 @@ class State(IntEnum):
 
 @dataclass(slots=True)
 class Request:
-    """A message of type D, F, G, AE or J. ``reference`` is its identifier, which is unique in ``session`` and ``kind``.
+    """A message of type D, F, G, q, AE or J. ``reference`` is its key (``identifiers.py``) in ``session`` and ``kind``.
 
     ``chain`` is the number of the request that began its order or trade. ``record`` is the trading order or the
     instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
@@ -64,6 +71,11 @@ class Request:
     ``awaits_end`` is sent after the order's last report, and of a held request when its transaction has expired.
     ``answer`` is kept for a resent request. ``digest`` is empty if ``message`` is the one that was received.
     ``received_ms`` of a message that arrives as a resend is when the client first sent it.
+
+    Unless ``is_routed``, the header names no firm or desk. ``is_reduced_to_fills``: a G leaves nothing open, so it is
+    signed as a cancellation. ``affected`` counts the orders of a q.
+
+    New fields go last and have a default, which the rows of earlier releases get.
     """
 
     number: int
@@ -87,6 +99,18 @@ class Request:
     awaits_end: bool = False
     answer: bytes = b""
     type: str = ""
+    is_routed: bool = True
+    is_reduced_to_fills: bool = False
+    affected: int = 0
+
+    @property
+    def identifier(self) -> str:
+        """Its ClOrdID, TradeReportID or AllocID."""
+        return self.reference.rpartition("\x01")[2].partition("\x02")[0]
+
+    @property
+    def ends_order(self) -> bool:
+        return self.type == "F" or self.is_reduced_to_fills
 
 
 @dataclass(slots=True)
@@ -94,7 +118,8 @@ class Order:
     """An order as its session has been told. ``number`` is that of its NewOrderSingle.
 
     ``terms`` are the fields of its last accepted request that reports repeat. ``current`` is its trading order on the
-    ledger while that is open. ``status`` is an OrdStatus, and ``text`` says why it ended.
+    ledger while that is open. ``status`` is an OrdStatus, and ``text`` says why it ended. ``parties`` are those
+    that its fills repeat.
     """
 
     number: int
@@ -110,6 +135,8 @@ class Order:
     remaining: str = "0"
     average_price: str = "0"
     text: str = ""
+    ended_ms: int = 0
+    parties: bytes = b""
 
     @property
     def has_ended(self) -> bool:
@@ -130,6 +157,8 @@ _OWNER: Final = _picker(Request, "tenant", "session", "chain")
 """These and the name never change."""
 _PROGRESS: Final = _picker(Request, "state", "record", "message")
 _ABSENT: Final = _ANSWERED, b"", b""
+_TYPE: Final = _picker(Request, "type")
+_SESSION: Final = _picker(Order, "session")
 _CURRENT: Final = _picker(Order, "tenant", "current")
 
 
@@ -147,7 +176,11 @@ class _Table:
     def __init__(self, store: Store, name: str, kind: type[Any]) -> None:
         columns = [field.name for field in fields(kind)]
         store.db.execute(f"CREATE TABLE IF NOT EXISTS {name} (number INTEGER PRIMARY KEY, {', '.join(columns[1:])})")
-        self.name = name
+        present = len(store.db.execute(f"PRAGMA table_info({name})").fetchall())
+        for new in fields(kind)[present:]:
+            default = store.db.execute("SELECT quote(?)", (new.default,)).fetchone()[0]
+            store.db.execute(f"ALTER TABLE {name} ADD COLUMN {new.name} DEFAULT {default}")
+        self.name, self.defaults = name, [field.default for field in fields(kind)]
         self.insert = f"INSERT OR REPLACE INTO {name} VALUES ({', '.join('?' * len(columns))})"
         self._adapters = [_ADAPTERS.get(str(field.type)) for field in fields(kind)]
         self.rows: dict[int, Row] = {}
@@ -186,7 +219,7 @@ class Rows:
                 db.execute(f"CREATE {index}")
             for (data,) in db.execute("SELECT data FROM gateway_journal ORDER BY number"):
                 for table, rows in zip(self._tables, msgpack.unpackb(data), strict=True):
-                    db.executemany(table.insert, rows)
+                    db.executemany(table.insert, (row + table.defaults[len(row) :] for row in rows))
             db.execute("DELETE FROM gateway_journal")
             self.last_number: int = db.execute("SELECT coalesce(max(number), 0) FROM gateway_requests").fetchone()[0]
             for row in db.execute("SELECT * FROM gateway_requests INDEXED BY gateway_unanswered WHERE state < 4"):
@@ -329,6 +362,14 @@ class Rows:
     def of_chain(self, chain: int) -> Iterable[int]:
         """Return the numbers of the unanswered requests about an order or a trade."""
         return self._by_chain.get(chain, ())
+
+    def open_orders(self, tenant: str, session: str) -> set[int]:
+        """Return the numbers of a session's orders that are in a book, or on their way there."""
+        stored = "SELECT number FROM gateway_orders WHERE length(current) AND tenant = ? AND session = ?"
+        found = {number for (number,) in self._db.execute(stored, (tenant, session)) if number not in self._orders.rows}
+        found.update(number for number in self._by_current.values() if _SESSION(self._orders.rows[number]) == session)
+        unanswered = (number for numbers in self._queues[session].numbers.values() for number in numbers)
+        return found.union(number for number in unanswered if _TYPE(self._requests.rows[number]) == "D")
 
     def accounts_in_use(self, tenant: str) -> set[bytes]:
         """Return the accounts for which reports are still to come."""

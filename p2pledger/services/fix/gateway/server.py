@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +30,7 @@ from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig
 from p2pledger.services.fix.gateway.credentials import admits
 from p2pledger.services.fix.gateway.executions import begin_window
+from p2pledger.services.fix.gateway.fills import Fills
 from p2pledger.services.fix.gateway.following import Follower, followed_accounts
 from p2pledger.services.fix.gateway.intake import Intake
 from p2pledger.services.fix.gateway.market import Market
@@ -40,6 +42,8 @@ from p2pledger.services.fix.store import Store
 
 _MIN_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 5.0
+_SHUTDOWN_S: Final = 10.0
+"""For the cancellations on disconnect. The next start finishes them otherwise."""
 _STARTS_AT_ONCE: Final = 8
 _SPARE_CONNECTIONS: Final = 256
 
@@ -60,8 +64,8 @@ async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK
         listeners = [await resources.enter_async_context(each) for each in await listen(config.host, config.port)]
         rows = Rows(store)
         tenants = [Tenant(each, rows) for each in config.tenants]
-        for tenant in tenants:
-            intake = Intake(tenant)
+        intakes = [Intake(tenant) for tenant in tenants]
+        for tenant, intake in zip(tenants, intakes, strict=True):
             tenant.sessions = {name: Session(each.settings, store, intake) for name, each in tenant.configs.items()}
         configs = {tenant.sessions[name]: each for tenant in tenants for name, each in tenant.configs.items()}
         acceptor = Acceptor(
@@ -70,27 +74,42 @@ async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK
             tls=tls,
             max_connections=len(configs) + _SPARE_CONNECTIONS,
         )
-        runners = [_Runner(config, tenant, keypair) for tenant, keypair in zip(tenants, keypairs, strict=True)]
+        runners = [_Runner(config, *each) for each in zip(tenants, intakes, keypairs, strict=True)]
         async with trio.open_nursery() as nursery:
-            starting = trio.Semaphore(_STARTS_AT_ONCE)
-            for runner in runners:
-                nursery.start_soon(runner.run, starting)
-            for runner in runners:
-                await runner.has_tried.wait()
-            failures = [runner.failure for runner in runners if runner.failure is not None]
-            if all(runner.is_hopeless for runner in runners):
-                raise failures[0]
-            for failure in failures:
-                _log.error("%s", failure)
-            nursery.start_soon(acceptor.serve, listeners)
-            task_status.started(listeners[0].socket.getsockname()[1])
+            try:
+                await _start(runners, nursery)
+                task_status.started(listeners[0].socket.getsockname()[1])
+                try:
+                    await acceptor.serve(listeners)
+                finally:
+                    with trio.move_on_after(_SHUTDOWN_S, shield=True):
+                        for runner in runners:
+                            await runner.finish()
+            finally:
+                for runner in runners:
+                    runner.scope.cancel()
+
+
+async def _start(runners: list[_Runner], nursery: trio.Nursery) -> None:
+    starting = trio.Semaphore(_STARTS_AT_ONCE)
+    for runner in runners:
+        nursery.start_soon(runner.run, starting)
+    for runner in runners:
+        await runner.has_tried.wait()
+    failures = [runner.failure for runner in runners if runner.failure is not None]
+    if all(runner.is_hopeless for runner in runners):
+        raise failures[0]
+    for failure in failures:
+        _log.error("%s", failure)
 
 
 class _Runner:
     """Connects one tenant to the ledger, and runs its rounds and streams."""
 
-    def __init__(self, config: Config, tenant: Tenant, keypair: Keypair) -> None:
-        self._config, self._tenant, self._keypair = config, tenant, keypair
+    def __init__(self, config: Config, tenant: Tenant, intake: Intake, keypair: Keypair) -> None:
+        self._config, self._tenant, self._intake, self._keypair = config, tenant, intake, keypair
+        self.scope = trio.CancelScope(shield=bool(tenant.abandoned_before))
+        """With cancel on disconnect, the tenant works on after its sessions were logged out."""
         self._where = f"tenant {tenant.config.comp_id}"
         self.has_tried = trio.Event()
         self.failure: P2PLedgerError | None = None
@@ -101,7 +120,17 @@ class _Runner:
         is_new = not self._tenant.records.is_claimed()
         return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
 
+    async def finish(self) -> None:
+        """Wait until the orders that cancel on disconnect have left their books."""
+        for name in self._tenant.abandoned_before if self.failure is None else ():
+            while self._tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
+                await trio.sleep(_MIN_PAUSE_S)
+
     async def run(self, starting: trio.Semaphore) -> None:
+        with self.scope:
+            await self._run(starting)
+
+    async def _run(self, starting: trio.Semaphore) -> None:
         while True:
             try:
                 async with AsyncExitStack() as resources:
@@ -141,14 +170,19 @@ class _Runner:
         return market, accounts
 
     async def _work(self, market: Market, accounts: set[bytes]) -> None:
-        tenant = self._tenant
+        tenant, fills = self._tenant, Fills(market)
         async with trio.open_nursery() as nursery:
             for name in tenant.sessions:
                 rounds = Rounds(tenant, market, self._keypair, name, self._config.max_order_age_s)
                 nursery.start_soon(_persist, rounds.run, market.client, name)
                 nursery.start_soon(_persist, rounds.watch, market.client, name)
-            for account in accounts:
-                nursery.start_soon(_persist, Follower(tenant, market, account).run, market.client, self._where)
+                nursery.start_soon(self._intake.inquiries[name].run, market)
+                if name in tenant.abandoned_before:
+                    nursery.start_soon(rounds.mass_cancel.insist)
+            works: list[Callable[[], Awaitable[None]]] = [Follower(tenant, market, fills, x).run for x in accounts]
+            works += fills.refresh, partial(self._intake.market_data.publish, market)
+            for work in works:
+                nursery.start_soon(_persist, work, market.client, self._where)
 
 
 async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: str) -> None:

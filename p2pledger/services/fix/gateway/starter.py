@@ -42,7 +42,7 @@ key = {key}
 comp_id = {client}
 version = {version}
 password_hash = "{password_hash}"
-rights = ["orders", "trade_capture"]
+rights = ["orders", "trade_capture", "market_data"]
 accounts = {accounts}
 """
 

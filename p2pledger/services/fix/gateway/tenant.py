@@ -4,17 +4,32 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
+from dataclasses import replace
+from typing import Final
 
 import trio
 
 from p2pledger.services.fix.gateway.config import TenantConfig
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, wire_text
+from p2pledger.services.fix.gateway.identifiers import Identifiers
 from p2pledger.services.fix.gateway.records import Records, packed, unpacked
-from p2pledger.services.fix.gateway.reports import CANCELED, REJECTED, pending, rejection
-from p2pledger.services.fix.gateway.rows import Order, Request, Rows, State
-from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.gateway.reports import (
+    CANCELED,
+    ORDER_STATUS,
+    PENDING,
+    REJECTED,
+    execution_report,
+    pending,
+    rejection,
+    routed,
+)
+from p2pledger.services.fix.gateway.rows import ON_DISCONNECT, Order, Request, Rows, State
+from p2pledger.services.fix.message import Message, Value
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.settings import Clock
+from p2pledger.services.fix.tags import Tag
+
+_log: Final = logging.getLogger("p2pledger.fix")
 
 
 class Tenant:
@@ -25,8 +40,17 @@ class Tenant:
         self.records = Records(rows, config.comp_id)
         self.configs = {each.settings.name: each for each in config.sessions}
         self.sessions: dict[str, Session] = {}
+        self.identifiers = {name: Identifiers(self.records, each) for name, each in self.configs.items()}
+        self.abandoned_before = {name: 0 for name, each in self.configs.items() if each.cancels_on_disconnect}
+        """For each session that cancels on disconnect, the number of the first request of its present connection."""
+        self.to_cancel: dict[str, list[int]] = {name: [] for name in self.configs}
+        """The abandoned orders whose cancellations are still to be made."""
+        self._recovered: defaultdict[str, set[int]] = defaultdict(set)
         self._changed: defaultdict[str, trio.Event] = defaultdict(trio.Event)
         self._held: defaultdict[str, trio.Event] = defaultdict(trio.Event)
+        self._abandoned: defaultdict[str, trio.Event] = defaultdict(trio.Event)
+        for name in self.abandoned_before:
+            self.abandon(name)
 
     def notify(self, session: str) -> None:
         """A session's queue of requests has changed."""
@@ -40,20 +64,58 @@ class Tenant:
         """Wait until the next request of a session is held."""
         await self._held[session].wait()
 
+    def abandon(self, session: str, recovered: int = 0) -> None:
+        """A session's connection has ended, or the stream has brought an order of an earlier one."""
+        if session not in self.abandoned_before:
+            return
+        if recovered:
+            self._recovered[session].add(recovered)
+            self.to_cancel[session].append(recovered)
+        else:
+            self.abandoned_before[session] = self.records.next_number()
+            self.to_cancel[session][:] = self.abandoned_orders(session)
+        self._abandoned.pop(session, trio.Event()).set()
+        self.notify(session)
+
+    async def has_abandoned(self, session: str) -> None:
+        """Wait for the next call of ``abandon``."""
+        await self._abandoned[session].wait()
+
+    def abandoned_orders(self, session: str) -> list[int]:
+        """Return the numbers of the open orders that a session's cancel on disconnect has to end."""
+        numbers = self.records.open_orders(session, self.records.next_number())
+        recovered = self._recovered[session] = self._recovered[session].intersection(numbers)
+        return [number for number in numbers if number < self.abandoned_before[session] or number in recovered]
+
+    def status_of(self, order: Order) -> str:
+        """Return an order's OrdStatus. A change that was reported as pending takes precedence, a cancellation first."""
+        if order.has_ended or not self.records.in_state(order.session, State.HELD):
+            return order.status
+        held = {each.type for each in self.records.unanswered(order.number) if each.state == State.HELD}
+        return next((PENDING[kind] for kind in "FG" if kind in held), order.status)
+
+    def status_report(self, order: Order, request: Message) -> Message:
+        more: dict[int, Value] = {Tag.OrdStatus: self.status_of(order)}
+        return routed(execution_report(order, ORDER_STATUS, self.clock.utc_ms(), more), request)
+
     def send(self, session: str, message: Message) -> None:
         if session in self.sessions:
             self.sessions[session].send(message)
         else:
-            logging.getLogger("p2pledger.fix").warning("%s is no longer configured, and misses %r", session, message)
+            _log.warning("%s is no longer configured, and misses %r", session, message)
 
     def rejection(self, session: str, message: Message, order: Order | None, refusal: Refusal) -> Message:
+        order = order and replace(order, status=self.status_of(order))
         return rejection(message, order, refusal, session.partition(":")[0], self.clock.utc_ms())
 
     def answer(self, request: Request, message: Message, *, is_kept: bool = True) -> None:
         """Send the last answer to a request."""
         request.state, request.signed, request.answer = State.ANSWERED, b"", packed(message) if is_kept else b""
         self.records.save(request)
-        self.send(request.session, message)
+        if request.kind == ON_DISCONNECT and message.type == "9":  # The client has not asked, and it is tried again.
+            _log.info("%s: an order was not cancelled on disconnect: %s", request.session, message.get(Tag.Text))
+        else:
+            self.send(request.session, message)
         self.notify(request.session)
 
     def hold(self, request: Request, refusal: Refusal) -> None:
@@ -75,7 +137,7 @@ class Tenant:
             order = self.records.order(request.chain)
         if order is not None and request.type == "D":
             order.status = CANCELED if refusal.cause is Cause.NOT_FILLED else REJECTED
-            order.remaining, order.text = "0", request.text
+            order.remaining, order.text, order.ended_ms = "0", request.text, self.clock.utc_ms()
             self.records.save(order)
         if order is None or request.type == "D" or is_at_once:
             self.answer(request, self.rejection(request.session, unpacked(request.message), order, refusal))

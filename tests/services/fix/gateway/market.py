@@ -74,6 +74,20 @@ class Trader:
         body = {"Symbol": self.symbol, "TransactTime": None if kind == "H" else datetime.now(UTC), **fields}
         self.client.send(Message(kind, tagged(body), tagged(header or {})))
 
+    def ask(self, kind, header=None, **fields):
+        """Send these fields and no others."""
+        self.client.send(Message(kind, tagged(fields), tagged(header or {})))
+
+    def mass_cancel(self, reference, kind=7, **more):
+        self.send("q", **{"ClOrdID": reference, "MassCancelRequestType": kind, "Symbol": None, **more})
+
+    def market_data(self, reference, kind, types="01", depth=0, symbols=None, **more):
+        """``kind`` is the SubscriptionRequestType. A subscription is incremental by default."""
+        terms = {"SubscriptionRequestType": kind, "MarketDepth": depth, "MDUpdateType": 1 if kind == 1 else None}
+        terms["NoMDEntryTypes"] = [{"MDEntryType": each} for each in types]
+        terms["NoRelatedSym"] = [{"Symbol": each} for each in symbols or [self.symbol]]
+        self.ask("V", **{"MDReqID": reference, **terms, **more})
+
     def order(self, reference, side, quantity, price, kind="D", **more):
         terms = {"Side": {"buy": 1, "sell": 2}[side], "OrderQty": quantity, "OrdType": 2, "Price": price}
         self.send(kind, **{"ClOrdID": reference, **terms, **more})
@@ -125,6 +139,38 @@ class Trader:
         assert message.get(Tag.ClOrdID, message.get(Tag.BusinessRejectRefID)) == "nothing", message
 
 
+class Screen:
+    """The book and the trades that a client builds from market data. Any update that does not fit fails the test."""
+
+    def __init__(self):
+        self.entries, self.trades = {}, []
+
+    def apply(self, message):
+        assert message.type in "WX", message
+        if message.type == "W":
+            self.entries.clear()
+        for entry in message.group(Tag.NoMDEntries):
+            kind, action = entry[Tag.MDEntryType], entry.get(Tag.MDUpdateAction, "0")
+            values = entry.get(Tag.MDEntryPx), entry.get(Tag.MDEntrySize), entry.get(Tag.NumberOfOrders)
+            if kind == "2":
+                self.trades.append(values[:2])
+                continue
+            key = kind, values[0] if kind in "01" else ""
+            assert (key in self.entries) == (action != "0"), message
+            self.entries[key] = values
+            if action == "2":
+                del self.entries[key]
+
+    @property
+    def levels(self):
+        return {key: values for key, values in self.entries.items() if key[0] in "01"}
+
+    async def follow(self, trader, levels, trades=None):
+        """Read until it shows these levels, and this many trades."""
+        while self.levels != levels or trades not in (None, len(self.trades)):
+            self.apply(await trader.next())
+
+
 class Site:
     """One test's book and gateway. Its tenants' CompIDs are its own, so that its salts are too."""
 
@@ -144,6 +190,22 @@ class Site:
     async def enter(self, by, side, quantity, price, **more):
         terms = {"book": self.book, "side": side, "quantity": quantity, "price": price, **more}
         return (await self.ledger.do("enter_trading_order", by=by, **terms)).check().made
+
+    async def levels(self, depth=1_000):
+        """Return the ledger's book in the form of ``Screen.levels``."""
+        found = (await self.ledger.client.book(bytes.fromhex(self.book), levels=depth)).statement
+        sides = ("0", found.bids), ("1", found.asks)
+        return {(kind, x.price): (x.price, x.quantity, str(x.count)) for kind, side in sides for x in side}
+
+    async def references(self):
+        """Return the references of the orders in the book."""
+        lines = (await self.ledger.client.book_orders(bytes.fromhex(self.book))).statement.lines
+        return sorted(line.reference for line in lines)
+
+    async def until_empty(self):
+        with trio.fail_after(PATIENCE_S):
+            while (found := await self.ledger.client.book_orders(bytes.fromhex(self.book))).statement.lines:
+                await self.ledger.client.next_block(found.height)
 
     async def sub_accounts(self, owner, number):
         """Open accounts of a broker that its key controls."""

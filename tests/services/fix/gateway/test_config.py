@@ -46,6 +46,10 @@ ONE = session("ONE", ["broker-1"])
         ({}, [ONE | {"password_hash": "secret"}], "not an Argon2id hash"),
         ({}, [ONE | {"certificate_sha256": "ab" * 32}], "needs client_authority"),
         ({}, [ONE | {"ignored_tags": ["5001"]}], "must be a whole number"),
+        ({}, [ONE | {"cancel_on_disconnect": "yes"}], "must be true or false"),
+        ({}, [ONE | {"cancel_on_disconnect": True, "rights": ["drop_copy"]}], "needs the right orders"),
+        ({}, [ONE | {"time_zone": "Asia/Shanghai"}], "needs reuse_order_ids"),
+        ({}, [ONE | {"reuse_order_ids": True, "time_zone": "../Mars"}], "no time zone"),
         ({}, [ONE | {"dictionary": "missing.xml"}], "missing.xml"),
     ],
 )

@@ -126,3 +126,25 @@ async def test_a_pending_change_does_not_keep_an_order_from_being_cancelled(site
         await fund.give_to(fund.own)
         one.cancel("D", "A", "buy")
         await one.report("D", "4", "4", 0, 0)
+
+
+async def test_a_pending_change_takes_precedence_in_the_order_status(site, monkeypatch):
+    """Matrices B.1.b, C.1.b and D.2.c."""
+    monkeypatch.setattr(Rounds, "watch", idle, raising=False)
+    fund = await Fund.open(site)
+    async with site.gateway(fund.tenant), site.trader("ONE", "broker-5") as one:
+        one.order("A", "buy", 3, "9", Account="FUND")
+        await one.report("A", "0", "0", 0, 3)
+        await fund.give_to()
+        one.replace("B", "A", "buy", 4, "9")
+        await one.report("B", "E", "E", 0, 3)
+        await site.enter("broker-2", "sell", 1, "9")
+        await one.report("A", "F", "E", 1, 2)
+        one.cancel("WRONG", "A", "sell")
+        await one.expect("9", OrdStatus="E")
+        one.cancel("C", "A", "buy")
+        await one.report("C", "6", "6", 1, 2)
+        one.send("H", ClOrdID="A", Side=1)
+        await one.report("A", "I", "6", 1, 2)
+        await site.enter("broker-2", "sell", 2, "9")
+        await one.report("A", "F", "2", 3, 0)

@@ -1,6 +1,7 @@
 """Orders through a gateway with real sockets, a real store and a real ledger."""
 
 import time
+from datetime import UTC, datetime
 
 import pytest
 
@@ -28,8 +29,8 @@ async def test_an_order_fills_is_replaced_and_is_cancelled(site, version):
         one.replace("B", "A", "buy", 80, "11")
         await one.report("B", "5", "1", 30, 50, OrigClOrdID="A", OrderID=order_id, OrderQty=80, Price=11, AvgPx="10.5")
         await one.report("B", "F", "1", 40, 40, LastPx="10.90", AvgPx="10.6", GrossTradeAmt="109.00", OrderID=order_id)
-        one.replace("C", "B", "buy", 40, "11")
-        await one.expect("9", "above what has filled", ClOrdID="C", OrigClOrdID="B", OrdStatus=1, CxlRejResponseTo=2)
+        one.replace("C", "B", "buy", 50, "11.001")
+        await one.expect("9", "tick", ClOrdID="C", OrigClOrdID="B", OrdStatus=1, CxlRejResponseTo=2)
         one.send("H", ClOrdID="A", Side=1, OrdStatusReqID="Q")
         await one.report("B", "I", "1", 40, 40, OrdStatusReqID="Q", OrderID=order_id)
         one.cancel("D", "B", "sell")
@@ -85,7 +86,13 @@ async def test_times_in_force_and_market_orders(site):
 async def test_whatever_the_ledger_cannot_honour_is_refused_by_name(site, version):
     is_5 = version != "4.4"
     cases = [
-        *(({name: "1"}, 11, name) for name in ("StopPx", "MinQty", "MaxFloor", "ExecInst", "CashOrderQty")),
+        *(({name: "1"}, 11, name) for name in ("StopPx", "MinQty", "MaxFloor", "CashOrderQty")),
+        ({"ExecInst": "1 G"}, 11, "ExecInst (18) = 1 G"),
+        ({"Factor": "0.8"}, 11, "Factor (228) = 0.8"),
+        ({"SecurityType": "OPT"}, 11, "SecurityType (167) = OPT"),
+        ({"OrdType": 1, "Price": None, "Yield": "0.03"}, 11, "Yield (236) sets no limit"),
+        ({"SettlDate": "20991231"}, 11, "SettlDate (64) must be today"),
+        ({"TradeDate": datetime.now(UTC).date(), "TimeInForce": 1}, 11, "TradeDate (75)"),
         ({"Commission": 1}, 11, "Commission (12)"),
         ({"NoAllocs": [{"AllocAccount": "X"}]}, 11, "NoAllocs (78)"),
         ({"Side": 5}, 11, "Side (54) = 5"),
@@ -128,7 +135,7 @@ async def test_whatever_the_ledger_cannot_honour_is_refused_by_name(site, versio
         await one.expect("3", RefTagID=11)
         one.send("AE", TradeReportID="T", LastQty=1, LastPx=1, TradeDate="20990101", PreviouslyReported="N", NoSides=[])
         await one.expect("j", "trade_capture", BusinessRejectReason=6)
-        one.send("V")
+        one.send("R")
         await one.expect("j", BusinessRejectReason=3)
         one.order("OK", "buy", 1, "10", Account="MINE", TargetStrategy=1, HandlInst=1, Currency="CNY", NoAllocs=[])
         await one.report("OK", "0", "0", 0, 1, Account="MINE")

@@ -61,6 +61,9 @@ async def test_a_venue_reports_a_trade(site, version):
             ((BUYER, SELLER), {"LastPx": "10.00001"}, 99, "GrossTradeAmt (381)"),
             ((BUYER | {"NetMoney": 1030}, SELLER), {}, 99, "is not quantity times price"),
             ((BUYER | {"NetMoney": 1025}, SELLER | {"NetMoney": 1}), {}, 99, "two values"),
+            ((BUYER | {"SettlCurrAmt": 1030}, SELLER), {}, 99, "is not quantity times price"),
+            ((BUYER | {"AccruedInterestRate": "0.02"}, SELLER), {}, 99, "needs AccruedInterestAmt (159)"),
+            ((BUYER, SELLER), {"CopyMsgIndicator": "Y"}, 4, "CopyMsgIndicator (797)"),
             ((BUYER, SELLER), {"SettlDate": "20200101"}, 99, "bad_value_date"),
             ((BUYER,), {"TradeReportTransType": 1, "TradeReportRefID": "never"}, 99, "no trade never"),
         ]
@@ -68,6 +71,8 @@ async def test_a_venue_reports_a_trade(site, version):
             for name in ("LastQty", "LastPx", "TradeDate"):
                 cases.append(((BUYER, SELLER), {name: None}, 99, f"{name} ({Tag[name]:d}) is missing"))
             cases.append(((), {}, 99, "NoSides (552)"))
+            for name, value in ("SideLastQty", 60), ("SideCurrency", "USD"):
+                cases.append(((BUYER | {name: value}, SELLER), {}, 99, f"{name} ({Tag[name]:d}) has two values"))
             back.trade(None, BUYER, SELLER)
             await back.expect("j", "TradeReportID (571)", BusinessRejectReason=5)
         for number, (sides, fields, reason, text) in enumerate(cases):
@@ -103,6 +108,12 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
         block = (await seller.expect("AR", "accepted, matched", TrdRptStatus=0))[Tag.ExecID]
         await site.ledger.do("allow_partial", account="broker-7", on=True)
 
+        def parts(*amounts):
+            return [
+                {"AllocAccount": account, "AllocQty": shares[account], "AllocNetMoney": amount}
+                for account, amount in zip(shares, amounts, strict=True)
+            ]
+
         cases = [
             ("T", {"FUND1": 60, "FUND2": 30}, {}, 1, "sum of AllocQty"),
             ("T", {"FUND1": 60}, {"Quantity": 60}, 1, "Quantity (53) is not 100"),
@@ -114,6 +125,7 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
             ("T", shares, {"TotNoAllocs": 3}, 7, "fragments"),
             ("T", shares, {"NoAllocs": [{"AllocAccount": "FUND1", "AllocPrice": 9, "AllocQty": 100}]}, 2, "AllocPrice"),
             ("T", shares, {"NoExecs": [{"LastQty": 1, "ExecID": "T"}] * 2}, 7, "NoExecs (124) must be 1"),
+            ("T", {}, {"NoAllocs": parts("615.01", "409.99")}, 2, "AllocNetMoney (154)"),
             ("12E3", shares, {}, 10, "the fills of orders have settled"),
             ("never", shares, {}, 10, "no trade never"),
             ("0" * 64, shares, {}, 10, "no instruction"),
@@ -121,10 +133,10 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
         for number, (trade, given, fields, code, text) in enumerate(cases):
             buyer.allocate(f"R{number}", trade, given, **fields)
             await buyer.expect("P", text, AllocID=f"R{number}", AllocStatus=1, AllocRejCode=code)
-        buyer.allocate("J", "T" if version == "4.4" else block, shares)
+        buyer.allocate("J", "T" if version == "4.4" else block, {}, NoAllocs=parts(615, "410.00"))
         await buyer.expect("P", AllocID="J", AllocStatus=0)
-        parts = [await instruction(site, part_id(bytes.fromhex(block), number)) for number in (1, 2)]
-        assert [(each.legs[0].taker.hex(), each.legs[0].amount, each.legs[1].amount) for each in parts] == [
+        made = [await instruction(site, part_id(bytes.fromhex(block), number)) for number in (1, 2)]
+        assert [(each.legs[0].taker.hex(), each.legs[0].amount, each.legs[1].amount) for each in made] == [
             (first, 60, 61_500),
             (second, 40, 41_000),
         ]

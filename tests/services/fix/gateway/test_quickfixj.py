@@ -20,9 +20,19 @@ import trio
 from p2pledger.services.fix.codec import encode
 from p2pledger.services.fix.gateway.config import VERSIONS
 from p2pledger.services.fix.gateway.credentials import self_signed
-from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.standard import standard_dictionary
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import CASH, PASSWORD, PATIENCE_S, SHARE, VENUE, Trader, session, write_config
+from tests.services.fix.gateway.market import (
+    CASH,
+    PASSWORD,
+    PATIENCE_S,
+    SHARE,
+    VENUE,
+    Screen,
+    Trader,
+    session,
+    write_config,
+)
 from tests.sizes import sized
 
 JARS = os.environ.get("P2PLEDGER_QUICKFIXJ")
@@ -70,8 +80,7 @@ class Line:
         if event == "logon":
             self.logons += 1
             return
-        fields = {int(tag): value for tag, _, value in (each.partition("=") for each in frame.split("\x01")[:-1])}
-        self.messages.append(Message(fields[Tag.MsgType], fields))
+        self.messages.append(standard_dictionary(frame[2 : frame.index("\x01")]).parse(frame.encode("latin-1")))
         self.arrived.send_nowait(self.messages[-1])
 
     async def receive(self):
@@ -112,6 +121,15 @@ async def engine(port, certificate, tenants):
         nursery.start_soon(read)
         yield lines
         output.close()
+
+
+def with_tls(site, tenants):
+    """Return the function that writes the gateway's configuration."""
+    for name, data in zip(("tls.pem", "tls.key"), self_signed("127.0.0.1"), strict=True):
+        (site.folder / name).write_bytes(data)
+    return partial(
+        write_config, site.folder, site.directory, *tenants, tls={"certificate": "tls.pem", "key": "tls.key"}
+    )
 
 
 async def until(condition):
@@ -191,11 +209,7 @@ async def test_no_fill_is_lost_or_doubled(site):
         session(name, {"BLOCK": "broker-6", **funds}, ["trade_capture"], versions[name]) for name in ("B44", "B50")
     ]
     tenants = site.tenant(VENUE, *sessions), site.tenant("broker-6", *backs, venue=VENUE)
-    for name, data in zip(("tls.pem", "tls.key"), self_signed("127.0.0.1"), strict=True):
-        (site.folder / name).write_bytes(data)
-    write = partial(
-        write_config, site.folder, site.directory, *tenants, tls={"certificate": "tls.pem", "key": "tls.key"}
-    )
+    write = with_tls(site, tenants)
     before = {account: await site.ledger.holdings(account) for _, account in TRADERS.values()}
     height, generator = await site.ledger.client.final_height(), random.Random(7)
 
@@ -267,3 +281,89 @@ async def test_no_fill_is_lost_or_doubled(site):
         after = await site.ledger.holdings(account)
         assert change == {asset: after[asset] - before[account][asset] for asset in change}
     print(f"{ORDERS:,} orders in each version; unanswered requests at each of {KILLS} kills: {in_flight}")
+
+
+async def each_inquiry_and_mass_cancel(site, trader):
+    trader.ask("x", SecurityReqID="L", SecurityListRequestType=4)
+    [book] = [x for x in (await trader.expect("y")).group(Tag.NoRelatedSym) if x[Tag.Symbol] == site.symbol]
+    assert (book[Tag.SecurityID], book[Tag.Currency]) == (SHARE[:12], "CNY")
+    trader.ask("x", SecurityReqID="L", SecurityListRequestType=0, Symbol="NOPE")
+    await trader.expect("y", SecurityRequestResult=2)
+    trader.ask("x", SecurityReqID="L", SecurityListRequestType=2)
+    await trader.expect("j", "SecurityListRequestType (559)")
+    trader.market_data("M", 0, symbols=["NOPE"])
+    await trader.expect("Y", MDReqRejReason=0)
+    trader.ask("AF", MassStatusReqID="S", MassStatusReqType=7)
+    await trader.expect("8", TotNumReports=0, LastRptRequested="Y")
+    firm = {"OnBehalfOfCompID": "FUND"}
+    parties = [{"PartyID": "ANN", "PartyIDSource": "D", "PartyRole": 11}]
+    trader.order("A", "buy", 10, "9", header=firm, NoPartyIDs=parties)
+    await trader.report("A", "0", "0", 0, 10)
+    await site.enter("broker-3", "sell", 4, "9")
+    assert len((await trader.report("A", "F", "1", 4, 6, LastMkt=VENUE)).group(Tag.NoPartyIDs)) == 4
+    trader.market_data("M", 0, "0124578B")
+    assert len((await trader.expect("W")).group(Tag.NoMDEntries)) == 7
+    trader.ask("AF", firm, MassStatusReqID="S", MassStatusReqType=1, Symbol=site.symbol)
+    await trader.report("A", "I", "1", 4, 6, TotNumReports=1)
+    trader.replace("B", "A", "buy", 3, "9", header=firm)
+    await trader.report("B", "5", "2", 4, 0, OrderQty=4)
+    trader.order("C", "buy", 1, "9")
+    await trader.report("C", "0", "0", 0, 1)
+    for reference, kind, more in ("Q1", 3, {}), ("Q2", 1, {"Symbol": "NOPE"}), ("Q1", 7, {}):
+        trader.mass_cancel(reference, kind, **more)
+        await trader.expect("r", MassCancelResponse=0)
+    trader.mass_cancel("Q3", 1, Symbol=site.symbol, Side=1)
+    await trader.expect("r", MassCancelResponse=1, TotalAffectedOrders=1)
+    await trader.report("Q3", "4", "4", 0, 0, OrigClOrdID="C")
+
+
+async def test_a_brokers_system_follows_the_book_and_loses_its_orders_with_the_gateway(site):
+    rights, generator = ["orders", "market_data"], random.Random(11)
+    sessions = [
+        session(name, [account], rights, version, cancel_on_disconnect=True)
+        for name, (version, account) in TRADERS.items()
+    ]
+    sessions += [session(f"M{name}", [], ["market_data"], version) for name, (version, _) in TRADERS.items()]
+    tenants = [site.tenant(VENUE, *sessions)]
+    async with trio.open_nursery() as nursery:
+        gateway = Gateway(nursery, with_tls(site, tenants))
+        await gateway.start()
+        async with engine(gateway.port, site.folder / "tls.pem", tenants) as lines:
+            traders = {name: Trader(line, site.symbol, "") for name, line in lines.items()}
+            await until(lambda: all(line.logons for line in lines.values()))
+            for name in TRADERS:
+                await each_inquiry_and_mass_cancel(site, traders[name])
+
+            height, screens = await site.ledger.client.final_height(), {name: Screen() for name in TRADERS}
+            for name, screen in screens.items():
+                traders[f"M{name}"].market_data("BOOK", 1, "0124578B")
+                screen.apply(await traders[f"M{name}"].expect("W"))
+                screen.trades.clear()
+            for start in range(0, 120, 40):
+                for name in TRADERS:
+                    send_orders(traders[name], range(start, start + 40), generator, set())
+                    traders[name].order(f"END{start}", "buy", 1, "6")
+                for name in TRADERS:
+                    while (await traders[name].next()).get(Tag.ClOrdID) != f"END{start}":
+                        pass
+                executions = [x async for x in site.ledger.executions(VENUE, after=height, until="now")]
+                trades = [(x.fill_price, x.fill_quantity) for x in executions if x.liquidity == "incoming"]
+                for name, screen in screens.items():
+                    await screen.follow(traders[f"M{name}"], await site.levels(), len(trades))
+                    assert [tuple(map(Decimal, each)) for each in screen.trades] == trades
+            assert len(trades) > 20
+            traders["MT44"].market_data("BOOK", 2)
+
+            resting = await site.references()
+            await gateway.kill()
+            await gateway.start()
+            await site.until_empty()
+            cancelled = []
+            for name, (_, account) in TRADERS.items():
+                executions = [x async for x in site.ledger.executions(account, after=height, until="now")]
+                while (report := await traders[name].next()).get(Tag.ExecID) != executions[-1].execution_id:
+                    cancelled += [report[Tag.ClOrdID]] * (report.get(Tag.Text) == "cancelled on disconnect")
+                cancelled.append(report[Tag.ClOrdID])
+            assert sorted(cancelled) == resting
+        gateway.process.terminate()
+        assert await gateway.process.wait() == 0

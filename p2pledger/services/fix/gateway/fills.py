@@ -1,0 +1,104 @@
+"""The parties, the dates and the market of a fill."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
+
+import msgpack
+import trio
+
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.fix.codec import EncodedGroup
+from p2pledger.services.fix.gateway.executions import Book, Execution
+from p2pledger.services.fix.gateway.fields import wire_text
+from p2pledger.services.fix.gateway.market import Market
+from p2pledger.services.fix.message import Fields, format_timestamp
+from p2pledger.services.fix.tags import Tag
+
+_EXECUTING_FIRM: Final = "1"
+_SETTLEMENT_LOCATION: Final = "10"
+_CONTRA_FIRM: Final = "17"
+"""Values of PartyRole (452)."""
+_PROPRIETARY: Final = "D"
+_ROLES_OF_44: Final = frozenset(map(str, range(1, 39))) - {"23"}
+_SOURCES_OF_44: Final = frozenset("123456789ABCDEFGHI")
+_PARTY: Final = Tag.PartyID, Tag.PartyIDSource, Tag.PartyRole
+_MAX_REPEATED: Final = 8
+_MAX_ID_LENGTH: Final = 64
+_REFRESH_S: Final = 60.0
+_LAST_MARKET, _TRADE_DATE, _SETTLEMENT_DATE, _PARTIES = map(
+    int, (Tag.LastMkt, Tag.TradeDate, Tag.SettlDate, Tag.NoPartyIDs)
+)
+
+
+def parties_of(message: Fields) -> bytes:
+    """Return the parties of an order that its fills repeat, such as its trader and its client."""
+    given = [[each.get(tag) for tag in _PARTY] for each in message.group(Tag.NoPartyIDs)]
+    kept = [each for each in given if max(map(len, each)) <= _MAX_ID_LENGTH][:_MAX_REPEATED]
+    return bytes(msgpack.packb(kept)) if kept else b""
+
+
+@lru_cache(maxsize=4_096)
+def _parties(firm: str, contra: str, security: str, repeated: bytes) -> EncodedGroup:
+    """The order's own executing firm stands. The other two are the ledger's to name."""
+    given = msgpack.unpackb(repeated) if repeated else []
+    parties = [each for each in given if each[2] not in (_CONTRA_FIRM, _SETTLEMENT_LOCATION)]
+    known = {_EXECUTING_FIRM: firm, _CONTRA_FIRM: contra, _SETTLEMENT_LOCATION: security.partition("@")[2]}
+    roles = {role for _, _, role in parties}
+    parties += [
+        (wire_text(name, _MAX_ID_LENGTH), _PROPRIETARY, role) for role, name in known.items() if role not in roles
+    ]
+    return EncodedGroup(Fields(dict(zip(_PARTY, each, strict=True))) for each in parties)
+
+
+def parties_in_44(parties: Iterable[Fields]) -> list[Fields]:
+    """Return those that FIX 4.4 can express, for the copy of an order from a later version."""
+    known = (each for each in parties if each.get(Tag.PartyRole) in _ROLES_OF_44)
+    return [each for each in known if each.get(Tag.PartyIDSource, _PROPRIETARY) in _SOURCES_OF_44]
+
+
+class Fills:
+    """Describes the fills of one tenant. Only the first fill in a book waits for the ledger, to learn its calendar."""
+
+    def __init__(self, market: Market) -> None:
+        self._market = market
+        self._calendars: dict[Book, CalendarRow] = {}
+        self._last: tuple[Book | None, int, dict[int, str]] = None, 0, {}
+        """The fills of one block in one book share these fields."""
+
+    async def learn(self, executions: Iterable[Execution]) -> None:
+        """Read the calendars that ``describe`` needs for these executions."""
+        for book in [each.book for each in executions if each.trade and each.book not in self._calendars]:
+            if book not in self._calendars:
+                self._calendars[book] = await self._calendar(book)
+
+    async def refresh(self) -> None:
+        """Follow changes of the calendars."""
+        while True:
+            await trio.sleep(_REFRESH_S)
+            self._market.begin_round()
+            for book in list(self._calendars):
+                self._calendars[book] = await self._calendar(book)
+
+    async def _calendar(self, book: Book) -> CalendarRow:
+        with allow_stale():  # The fill is final, whether or not the network has gone on.
+            lines = await self._market.listed(book.venue, book.symbol, "")
+            return await self._market.calendar(asset_id(book.security), lines[0].calendar if lines else "")
+
+    def describe(self, execution: Execution, repeated: bytes) -> dict[int, str | EncodedGroup]:
+        """Return the fields of a fill. It settles as it trades, so both dates are the book's local day."""
+        book, time_ms, market = execution.book, execution.block.time_ms, self._market
+        if self._last[0] is not book or self._last[1] != time_ms:
+            day = format_timestamp(self._calendars[book].day_of(time_ms) * DAY_MS)[:8]
+            self._last = (
+                book,
+                time_ms,
+                {_LAST_MARKET: market.code_of(book.venue), _TRADE_DATE: day, _SETTLEMENT_DATE: day},
+            )
+        names = market.name_of(execution.account), market.name_of(execution.counterparty)
+        return {**self._last[2], _PARTIES: _parties(*names, book.security, repeated)}

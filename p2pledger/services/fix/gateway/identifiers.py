@@ -1,0 +1,124 @@
+"""Finds a request by its ClOrdID, TradeReportID or AllocID, and gives a new one its key.
+
+An identifier belongs to the firm that sent it: the session's client, or the OnBehalfOfCompID (115) behind a hub. A
+request's *key* is its ``reference`` in the store, and gives the salt of its record on the ledger.
+
+    ID                     the client's own request; also a firm's that a release before these keys stored
+    FIRM <1> ID            a firm's; with an empty FIRM the client's own, if such an old request has the first key
+    either, then <2> DAY   a ClOrdID of a session that may use it again on a later day
+
+Keys are never freed. A table points to the newest request of each ClOrdID with dated keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Final
+
+from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.services.fix.gateway.config import SessionConfig
+from p2pledger.services.fix.gateway.records import Records, unpacked
+from p2pledger.services.fix.gateway.rows import Request, State
+from p2pledger.services.fix.message import BusinessReason, BusinessReject, Message, parse_timestamp
+from p2pledger.services.fix.tags import Tag
+
+MAX_FIRMS: Final = 256
+"""Behind one session."""
+_RECOVERED_DAYS: Final = 8
+"""A dated key is at most so old when its order reaches the ledger: ``max_order_age_s`` is at most a week."""
+_TABLES: Final = """
+gateway_firms (session TEXT, firm TEXT, PRIMARY KEY (session, firm)) WITHOUT ROWID
+gateway_newest (session TEXT, firm TEXT, id TEXT, number INTEGER, PRIMARY KEY (session, firm, id)) WITHOUT ROWID"""
+
+
+def firm_of(message: Message) -> str:
+    return message.header.get(Tag.OnBehalfOfCompID)
+
+
+def sender_of(request: Request) -> str:
+    return firm_of(unpacked(request.message)) if request.is_routed else ""
+
+
+def _day(config: SessionConfig, time_ms: int) -> int:
+    return datetime.fromtimestamp(max(time_ms, DAY_MS) // 1_000, config.time_zone).toordinal()
+
+
+def _made_ms(message: Message, sent_ms: int) -> int:
+    """A repetition has its original's TransactTime, also one without a flag."""
+    made_ms = parse_timestamp(message.get(Tag.TransactTime))
+    return sent_ms if made_ms is None else min(made_ms, sent_ms)
+
+
+class Identifiers:
+    """Those of one session. Writing needs a transaction of the store."""
+
+    def __init__(self, records: Records, config: SessionConfig) -> None:
+        self._records, self._config, self._session, self._db = records, config, config.settings.name, records.store.db
+        with records.store.transaction() as db:
+            for table in _TABLES.strip().splitlines():
+                db.execute(f"CREATE TABLE IF NOT EXISTS {table}")
+            firms = db.execute("SELECT firm FROM gateway_firms WHERE session = ?", (self._session,))
+            self._firms: set[str] = {firm for (firm,) in firms}
+            dated = db.execute("SELECT 1 FROM gateway_newest WHERE session = ? LIMIT 1", (self._session,)).fetchone()
+        self._has_dated = config.reuses_order_ids or bool(dated)
+
+    def find(self, kind: int, firm: str, identifier: str) -> tuple[Request | None, str]:
+        """Return a firm's newest request with this identifier, and the identifier's key without a day."""
+        key, found = identifier, self._records.named(self._session, kind, identifier)
+        if (sender_of(found) if found else "") != firm:
+            key = f"{firm}\x01{identifier}"
+            found = self._records.named(self._session, kind, key)
+        if self._has_dated and kind == Tag.ClOrdID:
+            query = "SELECT number FROM gateway_newest WHERE session = ? AND firm = ? AND id = ?"
+            for (number,) in self._db.execute(query, (self._session, firm, identifier)).fetchall():
+                found = self._records.request(number)
+        return found, key
+
+    def is_finished(self, earlier: Request, message: Message, sent_ms: int) -> bool:
+        """Return whether a request and its order ended on a day before this message, so that its ClOrdID is free."""
+        config = self._config
+        if not config.reuses_order_ids or earlier.kind != Tag.ClOrdID or earlier.state != State.ANSWERED:
+            return False
+        ended_ms = earlier.received_ms
+        if earlier.chain:
+            order = self._records.order(earlier.chain)
+            if not order.has_ended or self._records.unanswered(order.number):
+                return False
+            ended_ms = max(ended_ms, order.ended_ms)
+        if message.header.flag(Tag.PossDupFlag):  # Its age is by the client's clock, which may be ahead.
+            ended_ms += config.settings.max_clock_difference_s * 1_000
+        used_day = int(earlier.reference.partition("\x02")[2] or 0)
+        return _day(config, _made_ms(message, sent_ms)) > max(_day(config, ended_ms), used_day)
+
+    def dated(self, key: str, message: Message, sent_ms: int) -> str:
+        """Return the key of a ClOrdID that may be used again. A repetition gets the same, even from an empty store."""
+        return f"{key}\x02{_day(self._config, max(_made_ms(message, sent_ms), sent_ms - DAY_MS))}"
+
+    def add(self, request: Request, firm: str) -> None:
+        """Note a new request that has a firm or a dated key. Raises BusinessReject."""
+        if firm and firm not in self._firms:
+            if len(self._firms) >= MAX_FIRMS:
+                text = f"A session has at most {MAX_FIRMS} values of OnBehalfOfCompID (115)"
+                raise BusinessReject(BusinessReason.OTHER, text, request.identifier)
+            self._db.execute("INSERT INTO gateway_firms VALUES (?, ?)", (self._session, firm))
+            self._firms.add(firm)
+            self._records.store.changed(_nothing, self._firms.discard, firm)
+        if "\x02" in request.reference:
+            row = self._session, firm, request.identifier, request.number
+            self._db.execute("INSERT OR REPLACE INTO gateway_newest VALUES (?, ?, ?, ?)", row)
+
+    def possible_keys(self, identifier: str, time_ms: int) -> Iterator[tuple[str, str]]:
+        """Yield each firm and key under which an order with this ClOrdID may have been entered shortly before."""
+        days = [""]
+        if self._has_dated:
+            today = _day(self._config, time_ms)
+            days += [f"\x02{day}" for day in range(today - _RECOVERED_DAYS, today + 2)]
+        for day in days:
+            yield "", identifier + day
+            for firm in "", *self._firms:
+                yield firm, f"{firm}\x01{identifier}{day}"
+
+
+def _nothing() -> None:
+    """The statement has written the change already."""

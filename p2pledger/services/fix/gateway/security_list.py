@@ -1,0 +1,86 @@
+"""Answers a SecurityListRequest (x) with the order books that a tenant can trade in."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.services.fix.gateway.field_table import named
+from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, required, symbol_of, wire_text
+from p2pledger.services.fix.gateway.market import Market, code_of
+from p2pledger.services.fix.gateway.orders import PRICE_TYPES
+from p2pledger.services.fix.message import Message, Value
+from p2pledger.services.fix.tags import Tag
+
+ENTRY_BYTES: Final = 512
+"""More than one book takes."""
+MAX_FRAGMENT: Final = 100
+_BY_SYMBOL: Final = "0"
+_BY_MARKET: Final = "5"
+_RESULTS: Final = {Cause.INSTRUMENT: 2, Cause.UNAVAILABLE: 4}
+"""Values of SecurityRequestResult (560)."""
+
+
+async def listed_books(market: Market, request: Message) -> list[BookLine]:
+    """Return the books of a request, without the delisted ones. Raises Refusal if there is none."""
+    kind = request[Tag.SecurityListRequestType]
+    if kind != _BY_SYMBOL and any((symbol_of(request), isin_of(request))):
+        what = f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} needs {named(Tag.SecurityListRequestType)} = 0"
+        raise Refusal(Cause.UNSUPPORTED, what)
+    if kind == _BY_MARKET:
+        required(request, Tag.MarketID)
+    if not (lines := [line for line in await market.search(request) if line.phase != "delisted"]):
+        raise Refusal(Cause.INSTRUMENT, "no book matches")
+    return sorted(lines, key=lambda line: (line.symbol, line.venue))
+
+
+def _answer(request: Message, body: dict[int, Value]) -> Message:
+    body = {Tag.SecurityReqID: request[Tag.SecurityReqID], Tag.SecurityResponseID: f"G{secrets.token_hex(10)}", **body}
+    return Message("y", body, request.reply_header())
+
+
+def security_list_refusal(request: Message, refusal: Refusal) -> Message | None:
+    """Return None for a refusal that needs words, because a SecurityList has no Text."""
+    if refusal.cause not in _RESULTS:
+        return None
+    return _answer(request, {Tag.SecurityRequestResult: _RESULTS[refusal.cause], Tag.TotNoRelatedSym: 0})
+
+
+def security_lists(
+    market: Market, request: Message, lines: Sequence[BookLine], size: int, *, is_44: bool
+) -> Iterator[Message]:
+    """Yield the answer in fragments of ``size`` books."""
+    for start in range(0, len(lines), size):
+        body: dict[int, Value] = {
+            Tag.SecurityRequestResult: 0,
+            Tag.TotNoRelatedSym: len(lines),
+            Tag.LastFragment: start + size >= len(lines),
+            Tag.NoRelatedSym: [_entry(market, line, is_44=is_44) for line in lines[start : start + size]],
+        }
+        yield _answer(request, body)
+
+
+def _entry(market: Market, line: BookLine, *, is_44: bool) -> dict[int, Value]:
+    """The fields are in each version's order. Text has the terms for which a version has no field."""
+    words = [f"tick {line.tick}", line.buy_lot and f"buy lot {line.buy_lot}", f"quoted per {line.quoted_per}"]
+    text = wire_text(", ".join(filter(None, (*words, "members only" * line.members_only))))
+    if is_44:
+        terms: dict[int, Value] = {Tag.Currency: code_of(line.money), Tag.RoundLot: line.lot, Tag.MinTradeVol: line.lot}
+    else:
+        terms = {
+            Tag.MinPriceIncrement: line.tick,
+            Tag.SecurityExchange: market.code_of(line.venue),
+            Tag.LowLimitPrice: line.lowest,
+            Tag.HighLimitPrice: line.highest,
+            Tag.TradingReferencePrice: line.reference_price,
+            Tag.MinTradeVol: line.lot,
+            Tag.RoundLot: line.lot,
+            Tag.PriceType: PRICE_TYPES.get(line.quoted_per),
+            Tag.Currency: code_of(line.money),
+        }
+    instrument = market.instrument_of(line)
+    if not is_44:
+        del instrument[Tag.SecurityExchange]  # It follows MinPriceIncrement.
+    return {**instrument, **terms, Tag.Text: text}
