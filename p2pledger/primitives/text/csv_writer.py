@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
-__all__ = ["compact_csv", "csv_lines", "original_text", "text_cell"]
-
 _NO_TEXT: Final = re.compile(
     r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
 )
