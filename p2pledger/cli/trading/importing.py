@@ -143,6 +143,7 @@ def import_files(
 
 
 def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
+    from p2pledger.primitives.text.csv_writer import compact_csv
     from p2pledger.services import importing
     from p2pledger.services.importing.columns import TABLES
 
@@ -152,7 +153,8 @@ def _write(template: Path | None, sample: Path | None, as_json: bool) -> None:
         if sample:
             raise InvalidInput("a sample has four tables", hint="Name a folder, or a file NAME.xlsx", code="usage")
         if not as_json:
-            print("\n\n".join(f"# {name}\n{','.join(one.name for one in each)}" for name, each in TABLES.items()))
+            headers = (f"# {name}\n{compact_csv([one.name for one in each], ())}" for name, each in TABLES.items())
+            print("\n".join(headers), end="")
     else:
         (importing.write_template if template else importing.write_sample)(path)
         say(f"wrote {path}")
