@@ -46,6 +46,13 @@ def test_each_kind_takes_effect_as_the_books_expect(kind):
     pytest.fail("it never took effect")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("business", [forward, repo])
+def test_the_books_expect_owed_rights_to_be_paid_for(business):
+    for seed in range(6):
+        play(business, Kind.EXERCISE, seed)
+
+
 def _without_fractions(pay):
     """Only for encumbered units: the core pays plain holdings, and must agree with the rule."""
     return lambda *given: pay(*given[:4], [x for x in given[4] if not (x.fraction and given[3].spot.reference)])

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from fractions import Fraction
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
@@ -21,12 +22,19 @@ from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.features.contracts.rows import ContractRow
 from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.market.features.obligations.rows import Obligation
-from p2pledger.market.features.repo.rows import DebtRow, RepoRow
-from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, IsoReason, LegRow, Matched
+from p2pledger.market.features.repo.rows import AgreementRow, DebtRow, RepoRow
+from p2pledger.market.features.settlement.rows import (
+    AffirmationRow,
+    InstructionRow,
+    IsoReason,
+    LegRow,
+    Matched,
+    Settlement,
+)
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.walk.books.outturns import Outturns
-from tests.market.walk.books.records import Task, name
+from tests.market.walk.books.records import Task, name, published
 
 _ROWS = InstructionRow, LegRow, Obligation, RepoRow, DebtRow, EscrowRow, ContractRow, CrossTradeRow
 
@@ -132,13 +140,12 @@ class Claims:
                     self.counts[f"reorganisations: cancelled, {key[0]}"] += 1
                     continue
                 self.counts[f"reorganisations: followed, {key[0]}"] += 1
-                if (
-                    key[0] == "trade"
-                    and task.rules_version >= 6
-                    and self._is_paid_for_nothing(task.before, key[1], old)
-                ):
+                is_owed = key[0] == "trade" and self._is_owed_by_seller(task.before, key[1], old)
+                if is_owed and task.rules_version >= 6 and not self.outturns.is_free_exercise:
                     yield f"a trade of {name(old[0].debtor)} goes on without a delivery, and its buyer has not failed"
-                due = self._gains(old, slack, task.rules_version)
+                due = self._gains(old, slack, task.rules_version, is_owed=is_owed)
+                if key[0] in ("repo", "income under a repo") and task.rules_version >= 6:
+                    self._value_rights(task.before, key, old, due)
                 if key[0] == "repo":
                     _redeem_lent_outturns(task.after, due, old, now[key])
             for claims, sign in ((now[key], 1), (old, -1)):
@@ -173,25 +180,37 @@ class Claims:
                 elif each == asset and not takes_over and {x.order for x in holds} == {order} and held > amount + slack:
                     yield f"an order holds {held} {asset_text(each)} of {name(account)} instead of {amount}"
 
-    def _gains(self, claims: list[Claim], slack: Counter, rules_version: int) -> Counter:
+    def _gains(self, claims: list[Claim], slack: Counter, rules_version: int, *, is_owed: bool = False) -> Counter:
         """A call draws a position's units by lot, and the claims on one position share its rounding."""
         gains, terms = Counter(), self.outturns.terms
         for each in claims:
-            # No depository publishes prices here, so a debt of rights outlives their lapse.
-            waits = terms.price and rules_version >= 6 and each.is_firm and not each.is_backed
-            if each.asset != terms.asset or waits:
+            if each.asset != terms.asset:
                 continue
-            for asset, gain in self.outturns.of_claim(abs(each.amount)).items():
+            units, is_debt = abs(each.amount), (each.is_firm or is_owed) and not each.is_backed
+            gained = self.outturns.of_debt(units, rules_version) if is_debt else self.outturns.of_claim(units)
+            for asset, gain in gained.items():
                 gains[each.debtor, each.creditor, asset] += gain if each.amount > 0 else -gain
             if each.is_backed and (terms.kind is Kind.PARTIAL_CALL or each.is_shared):
                 slack.update({(*each[:2], asset): most for asset, most in self.outturns.rounding().items()})
         return gains
 
-    def _is_paid_for_nothing(self, books: Books, trade: bytes, claims: list[Claim]) -> bool:
+    def _value_rights(self, books: Books, business: Business, claims: list[Claim], due: Counter) -> None:
+        """Lapsing rights that a repo's buyer owes count at the agreement's price of the last 7 days."""
+        terms, row = self.outturns.terms, books.row(RepoRow if business[0] == "repo" else DebtRow, business[1])
+        agreed = replace(books.row(AgreementRow, AgreementRow.key(row.agreement)).terms, greatest_age=7)
+        price = published(books, agreed, asset_text(terms.asset), terms.record_day, terms.asset)
+        for each in claims if terms.price and price is not None else ():
+            if each.asset == terms.asset and each.is_firm and not each.is_backed:
+                places = self.outturns.decimals[terms.money] - self.outturns.decimals[terms.asset]
+                due[each[:3]] -= each.amount
+                due[*each[:2], terms.money] += int(each.amount * price * Fraction(10) ** places)
+
+    def _is_owed_by_seller(self, books: Books, trade: bytes, claims: list[Claim]) -> bool:
         """Only a buyer that has locked the trade, lacks the money or holds it back bears the loss of a delivery."""
         lost = [x for x in claims if x.asset == self.outturns.terms.asset and not self.outturns.replacing(x.amount)]
         holding = {key[32:] for key, said in books.rows(AffirmationRow, trade) if said.held}
-        has_failed = books.row(InstructionRow, trade).reason is IsoReason.MONY or bool(holding)
+        row = books.row(InstructionRow, trade)
+        has_failed = row.settlement is Settlement.FAILING and (row.reason is IsoReason.MONY or bool(holding))
         return any(not each.is_firm and (each.debtor in holding or not has_failed) for each in lost)
 
     def _may_cancel(self, sort: str, claims: list[Claim]) -> bool:

@@ -64,8 +64,10 @@ class Deal:
 class Contracts:
     counts: Counter[str]
     deals: dict[bytes, Deal] = field(default_factory=dict)
+    rules_version: int = 0
 
     def enter(self, block: Block) -> None:
+        self.rules_version = block.rules_version
         for act in block.operations:
             if isinstance(act, AgreeContract):
                 terms = Terms.decode(act.terms)
@@ -77,7 +79,7 @@ class Contracts:
             for payment in deal.schedule or ():
                 if units := int(payment.amounts.get(outturns.terms.asset, 0)):
                     self.counts["reorganisations: followed, scheduled payment of a contract"] += 1
-                    for asset, gain in outturns.of_claim(abs(units)).items():
+                    for asset, gain in outturns.of_debt(abs(units), self.rules_version).items():
                         payment.amounts[asset] = payment.amounts.get(asset, 0) + (gain if units > 0 else -gain)
 
     def task(self, task: Task) -> Iterator[str]:

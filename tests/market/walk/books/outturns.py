@@ -63,6 +63,16 @@ class Outturns:
             units = floor(Fraction(units * self.terms.units, self.supply) + Fraction(1, 2))
         return self.exchanged(units)
 
+    @property
+    def is_free_exercise(self) -> bool:
+        return self.terms.kind is Kind.EXERCISE and not self.terms.price and not self.terms.default
+
+    def of_debt(self, units: int, rules_version: int) -> Counter[bytes]:
+        """As ``of_claim``, if the debtor could have exercised the units. No depository prices them in the walk."""
+        if rules_version >= 6 and self.terms.price:
+            return Counter()
+        return self.exchanged(units, 1) if rules_version >= 6 and self.is_free_exercise else self.of_claim(units)
+
     def replacing(self, units: int) -> Counter[bytes]:
         """Return all that such a creditor is owed afterwards."""
         owed = self.of_claim(units)
