@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 import time
 from dataclasses import asdict, replace
@@ -192,7 +193,7 @@ def _print_sheet(sheet: Sheet, *, in_full: bool) -> None:
             others.setdefault(titles[meaning], []).append(shown)
         else:
             read.append(shown if shown == meaning else f"{shown} = {meaning}")
-    totals = [f"{total:,f} {asset}" for asset, total in sheet.totals.items()]
+    totals = [re.sub(r"(\.\d)$", r"\g<1>0", f"{total:,f}") + f" {asset}" for asset, total in sheet.totals.items()]
     if more := len(totals[_MAX_TOTALS_SHOWN:]):
         totals[_MAX_TOTALS_SHOWN:] = [f"{more:,} more in --json"]
     print(visible(f"{name}: {counted(sheet.rows, 'row')} of {sheet.table} below the header in row {sheet.header_row}"))

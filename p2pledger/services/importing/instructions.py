@@ -44,11 +44,15 @@ _LOOKUPS_A_PAGE: Final = 10
 
 
 class Options(NamedTuple):
-    """``is_daily``: references restart each day. ``correct`` and ``reverse`` are those of ``import_market``."""
+    """``references`` is that of a ``Format``. ``correct`` and ``reverse`` are those of ``import_market``."""
 
-    is_daily: bool = False
+    references: str = ""
     correct: bool = False
     reverse: bool = False
+
+    @property
+    def is_daily(self) -> bool:
+        return self.references == "daily"
 
     def salt(self, reference: str, trade_day: int) -> bytes:
         """Return the identity of a trade, however its reference is written."""
@@ -297,6 +301,13 @@ class Search:
             return "It is locked, and so irrevocable. Once it has settled, --reverse can undo it"
         if booking.trade.version + 2 > MAX_VERSION:
             return "It has been corrected too often. Cancel it, and use a new reference"
+        if not trade.action:  # Nothing in the row says that it is a correction, and not a namesake.
+            booked = booking.trade
+            if trade.trade_day != booked.trade_day and options.references != "unique":
+                return 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
+            if {trade.seller, trade.buyer} != {booked.seller, booked.buyer}:
+                if (trade.asset, trade.quantity) != (booked.asset, booked.quantity):
+                    return "It may be another trade. Use a new reference, or give the row the action amend"
         is_meant = trade.is_cancellation or options.correct or (trade.action == AMEND and not is_repeated)
         flags = " ".join(
             ["--correct"] * (not is_meant) + ["--reverse"] * (booking.status == SETTLED and not options.reverse)

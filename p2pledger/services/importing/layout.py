@@ -8,7 +8,6 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH
 from p2pledger.primitives.text.typed_text import narrow
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS, TABLES
@@ -34,6 +33,7 @@ _SUFFIXED: Final = (
     re.compile(r"([^ -~]+) ?([ -~]+)"),
 )
 """A header, and then a unit, a note on its dates, or the same header in another language."""
+_MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 
 
@@ -147,7 +147,7 @@ def _known_heading(table: str, name: str) -> Heading:
 
 
 def _splits(name: str) -> Iterator[tuple[str, str]]:
-    for pattern in _SUFFIXED if len(name) <= MAX_NAME_LENGTH else ():
+    for pattern in _SUFFIXED if len(name) <= _MAX_SPLIT_LENGTH else ():
         if found := pattern.fullmatch(narrow(name)):
             yield found[1], found[2].strip()
 

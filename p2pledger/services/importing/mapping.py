@@ -130,7 +130,7 @@ _SETTINGS: Final = (
     ("encoding", '"gb18030"', "of CSV files that are not Unicode"),
     ("zone", '"Europe/London"', "in which timestamps become dates"),
     ("hidden", '"skip"', "or read: hidden sheets, and hidden or struck-through rows"),
-    ("references", '"daily"', "if references restart on each trade date"),
+    ("references", '"daily"', "if references restart on each trade date; or unique"),
     ("signed", "true", "if a sale has a negative quantity"),
     ("price_per", "100", "or 1: the units that a price is for, in a file without amounts"),
     ("ignore", '["Notes"]', "sheets, columns and lines to leave out"),

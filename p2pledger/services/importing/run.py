@@ -64,7 +64,7 @@ async def import_market(
     a correction may also undo a settled trade, by an opposite one.
     """
     format = format or Format()
-    options = Options(format.references == "daily", correct, reverse)
+    options = Options(format.references, correct, reverse)
     async with exclusive(Path(directory), progress):
         remote = Remote(Path(directory))
         with Staging() as staging:

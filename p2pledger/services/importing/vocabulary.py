@@ -111,7 +111,7 @@ HEADERS: Final = {
         "| id, order id, order no, Auftragsnummer, Auftrags-Nr, Ordernummer, 编号, 合同编号, 委托编号",
         trade_date="trade date, trade dt, trade day, deal date, transaction date, execution date, T/D, Handelstag, "
         "Handelsdatum, Schlusstag, Geschäftstag, Abschlussdatum, Abschlusstag, Ausführungstag, 成交日期, 交易日期, "
-        "交易日, 成交日 | date, time, trade time, execution time, executed at, timestamp, Datum, Uhrzeit, Handelszeit, "
+        "交易日, 成交日 | date, trade time, execution time, executed at, timestamp, Datum, Handelszeit, "
         "Ausführungszeit, 日期, 成交时间, 交易时间",
         settlement_date="settlement date, settle date, settle dt, sett date, settlement day, value date, S/D, ISD, "
         "intended settlement date, Valuta, Valutatag, Valutadatum, Wertstellung, Erfüllungstag, Abwicklungstag, "
@@ -144,7 +144,7 @@ HEADERS: Final = {
         "手续费, 印花税, 过户费, 费用",
         describes=f"{_REMARKS}, {_ABOUT_SECURITY}, {_SECURITY_NAME}, trader, desk, strategy, venue, exchange, market, "
         "MIC, yield, dirty price, their ref, counterparty ref, entered by, Händler, Börse, Handelsplatz, Börsenplatz, "
-        "Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率, 全价",
+        "time, Uhrzeit, Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率, 全价",
     ),
 }
 """By table: the key of a header -> its meaning, and whether it is a first choice."""

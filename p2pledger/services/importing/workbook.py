@@ -36,6 +36,8 @@ _MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1
 _NAMESPACE: Final = "{http://schemas.openxmlformats.org/spreadsheetml/2006/main}"
 _FORMULA: Final = f"{_NAMESPACE}f"
 _STRIKE: Final = f"{_NAMESPACE}strike"
+_TEXT: Final = f"{_NAMESPACE}t"
+_VALUE: Final = f"{_NAMESPACE}v"
 _DIGITS: Final = 15
 """Significant digits that a spreadsheet keeps. Further digits of a float are binary noise."""
 _LOCAL_DATE_FORMATS: Final = frozenset((*range(27, 37), *range(50, 59), *range(71, 82)))
@@ -154,9 +156,8 @@ class _SharedStrings:
         def text_of(element: Any) -> str:
             if _has_struck_run(element):
                 return _STRUCK_TEXT
-            item: Any = element[0].text if len(element) == 1 and element[0].tag.endswith("}t") else None
-            rich: Any = None if item else Text.from_tree(element)  # That is slow.
-            return str(item or rich.content).replace("x005F_", "")  # That is the escape of an underscore.
+            rich: Any = None if (text := _plain_text(element)) else Text.from_tree(element)
+            return str(text or rich.content).replace("x005F_", "")  # That is the escape of an underscore.
 
         self._sql.executemany("INSERT INTO strings VALUES (?, ?)", enumerate(map(text_of, _elements(source, "si"))))
 
@@ -240,6 +241,7 @@ def _rows(
                 if _is_hidden(element, "width") and len(hidden_columns) < _MAX_MERGED:
                     hidden_columns.append(range(int(element.get("min")) - 1, int(element.get("max"))))
                 continue
+            _simplify_texts(element)
             number, cells = parser.parse_row(element)
             parser.row_dimensions.clear()
             if number > MAX_ROWS:
@@ -271,11 +273,24 @@ def _rows(
                 yield number, row, state
 
 
+def _simplify_texts(row: Any) -> None:
+    """Store each plain inline text as the value of its cell: openpyxl takes far longer for the inline form."""
+    for cell in row:
+        if cell.get("t") == "inlineStr" and len(cell) == 1 and (text := _plain_text(cell[0])):
+            cell.set("t", "str")
+            cell[0].tag, cell[0].text = _VALUE, text
+
+
+def _plain_text(item: Any) -> str | None:
+    """Return the text of a string item, unless it has runs or phonetic hints."""
+    return item[0].text if len(item) == 1 and item[0].tag == _TEXT else None
+
+
 def _doubt(element: Any, cell: dict[str, Any], calculation: dict[str, str]) -> str:
     """Return why a formula's stored result cannot be trusted. Programs that cannot calculate store none, or 0."""
     if element.find(_FORMULA) is None:
         return ""
-    is_absent = cell["value"] is None and (cell["data_type"] == "n" or element.find(f"{_NAMESPACE}v") is None)
+    is_absent = cell["value"] is None and (cell["data_type"] == "n" or element.find(_VALUE) is None)
     if is_absent or (cell["value"] == 0 and calculation.get("fullCalcOnLoad") in _TRUE):
         return "it is a formula without a stored result. Open and save the workbook in a spreadsheet"
     if calculation.get("calcMode") == "manual" and calculation.get("calcOnSave", "1") not in _TRUE:

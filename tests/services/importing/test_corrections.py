@@ -99,7 +99,30 @@ def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) 
     assert [each[1:] for each in places(report)] == [
         *((2, "quantity"), (3, "reference"), (4, "replaces"), (5, "reference"), (6, "reference"))
     ]
+    later = trade("1", days=2).replace(str(TODAY), str(TODAY + timedelta(1)))
+    for namesake, advice in ((later, '"daily"'), (trade("1", buyer="broker-1", quantity=3, days=2), "another trade")):
+        assert advice in run(desk, namesake, correct=True).problems[0].cause
     assert desk.transactions() == before
+    assert steps(run(desk, later, correct=True, format=Format(references="unique"))) == [("1", "cancel rebook", "done")]
+
+
+@pytest.mark.parametrize("index", [False, True], ids=["without an index", "with an index"])
+def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path, index: bool) -> None:
+    with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
+        desk = Desk(cluster, tmp_path)
+        prepare(desk)
+        run(desk, trade("1", days=8), trade("2"), trade("3", days=8)).check()
+        rows = [trade("1", quantity=1, days=8) + ";amend", trade("2", quantity=2) + ";amend"]
+        rows.append(trade("3", days=8) + ";cancel")
+        run(desk, *rows, reverse=True).check()
+        cluster.advance(timedelta(3))
+        with desk.ledger() as ledger:
+            for _ in range(3):
+                ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
+            assert len(ledger.portal.call(ledger.inner.client.instructions).statement.lines) == 1
+        report = run(desk, *rows, reverse=True)
+        assert [each[1] for each in places(report)] == ([] if index else [3, 4])
+        assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (2, 450))
 
 
 @SCANS
