@@ -67,8 +67,8 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
         assert "was not sent" in early
         assert "another secret" in run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'two'}", 2)
         (tmp_path / "one").write_text((tmp_path / "one").read_text(), "utf-16", newline="\r\n")
-        run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'one'}")
-        run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}")
+        assert "waits for the witness" in run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path}/one")
+        assert "waits for" not in run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}")
 
         report.write_text("The prototype works.")
         run("broker-8", f"company campaign report broker-8 {campaign} 1 {report}")

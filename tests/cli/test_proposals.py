@@ -102,7 +102,7 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
     assert "\u202e" not in run("proposal", "show", 1, "--wait").data + run("proposal", "list").data
 
     run("proposal", "make", file(CHOICE), "--by", "CSDC")
-    run("proposal", "vote", 2, "more,no,less", "--by", "CCDC")
+    assert "waits for further votes" in run("proposal", "vote", 2, "more,no,less", "--by", "CCDC").data
     run("proposal", "vote", 2, "more", "--by", "CSDC")
     assert "winner: more" in run("proposal", "show", 2, "--wait").data
     shown = run("proposal", "show", 2, "--json").values["proposal"]

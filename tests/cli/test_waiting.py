@@ -8,6 +8,7 @@ import pytest
 
 from p2pledger import sync
 from p2pledger.cli.shared.waiting import ALWAYS, DEPENDS
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.notation.operations import NAMES
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
@@ -54,3 +55,22 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
 
         assert waits("instruction allow-partial --account broker-1 --on on")
         assert waits(f"tx transfer broker-1 broker-2 {CASH} 1") == []
+
+
+@pytest.mark.slow
+def test_a_payment_waits_only_while_it_is_queued(p2pledger) -> None:
+    members = [MemberPlan("PBOC", ("central_bank",), "PBOC"), MemberPlan("CMBC", ("bank",), "CMBC")]
+    members.append(MemberPlan("AUDITOR", ("auditor",)))
+    with sync.Cluster(1, seed=7, processes=False, members=members) as cluster, cluster.ledger() as ledger:
+        for bank in ("PBOC", "CMBC"):
+            ledger.do("define", asset=f"CNY@{bank}", kind="money", decimals=2, issuer=bank, name="Yuan").check()
+        ledger.do("authorise_money", central_bank="PBOC", asset="CNY@PBOC", kind="base").check()
+        for bank in ("ICBC", "CMBC"):
+            terms = {"reserve_asset": "CNY@PBOC", "reserve_account": bank, "attestor": "AUDITOR"}
+            terms |= {"central_bank": "PBOC", "kind": "bank", "greatest_age_ms": 3_600_000}
+            ledger.do("authorise_money", asset=f"CNY@{bank}", **terms).check()
+        ledger.do("issue", asset="CNY@PBOC", target="ICBC", amount=5).check()
+        pay = f"money pay --payer broker-1 --payee broker-2 --source-asset {CASH} --target-asset CNY@CMBC --amount"
+        paid, queued = (p2pledger(*pay.split(), amount, "-d", cluster.directory).data for amount in (5, 6))
+        assert (paid.startswith("final"), "waits for" in paid) == (True, False)
+        assert "waits for reserves of the payer's bank" in queued

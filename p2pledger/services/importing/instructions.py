@@ -37,6 +37,7 @@ RETIRED: Final = "retired"
 CANCELLING: Final = "cancelling"
 """Pending, and not to be settled: its row cancels it."""
 _NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
+_NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or remove the row"
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
 _PAGE: Final = 1_000
 _LOOKUPS_A_PAGE: Final = 10
@@ -194,10 +195,7 @@ class Search:
         if await self._decide(row, trade, list(found.values())) or not is_retired:
             return None
         if trade.action:
-            cause = (
-                "the trade has retired, and only an index shows how it ended. Ask a node with one, or remove the row"
-            )
-            return self._staging.fail(row, "reference", cause)
+            return self._staging.fail(row, "reference", f"the trade has retired. {_NEEDS_INDEX}")
         if row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
             cause = "a retired trade had this reference: an earlier one, or this one if it was cancelled"
             return self._staging.fail(row, "reference", f"{cause}. Use a new reference, or remove the row")
@@ -238,7 +236,9 @@ class Search:
         if not live and not undone:
             return False
         booking = next((each for each in live if not each.is_same), (live or undone)[-1])
-        if not live and (is_repeated or trade.is_cancellation):
+        if not live and not is_repeated and trade.action and trade.trade_day <= self.blind_day:
+            self._staging.fail(row, "reference", f"a later version of the trade may have retired. {_NEEDS_INDEX}")
+        elif not live and (is_repeated or trade.is_cancellation):
             self._present(row, CANCELLED, [])
         elif booking.is_same and not trade.is_cancellation:
             self._present(row, booking.status, booking.changes)

@@ -111,18 +111,20 @@ def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path,
     with started(tmp_path, index=index, overrides={"retention_days": 1, "duplicate_window_days": 9}) as cluster:
         desk = Desk(cluster, tmp_path)
         prepare(desk)
-        run(desk, trade("1", days=8), trade("2"), trade("3", days=8)).check()
+        run(desk, trade("1", days=8), trade("2"), trade("3", days=8), trade("4", days=8)).check()
         rows = [trade("1", quantity=1, days=8) + ";amend", trade("2", quantity=2) + ";amend"]
-        rows.append(trade("3", days=8) + ";cancel")
+        rows += [trade("3", days=8) + ";cancel", trade("4", quantity=4) + ";amend"]
         run(desk, *rows, reverse=True).check()
         cluster.advance(timedelta(3))
         with desk.ledger() as ledger:
             for _ in range(3):
                 ledger.transfer("broker-1", "broker-2", "CNY@ICBC", 1).check()
-            assert len(ledger.portal.call(ledger.inner.client.instructions).statement.lines) == 1
+            assert len(ledger.portal.call(ledger.inner.client.instructions).statement.lines) == 4
         report = run(desk, *rows, reverse=True)
-        assert [each[1] for each in places(report)] == ([] if index else [3, 4])
-        assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (2, 450))
+        assert [each[1] for each in places(report)] == ([] if index else [3, 5])
+        assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (6, 400))
+        late = run(desk, trade("4", quantity=4) + ";cancel").problems[0].cause
+        assert ("It has settled" if index else "a later version of the trade may have retired") in late
 
 
 @SCANS
