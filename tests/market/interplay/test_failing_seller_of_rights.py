@@ -183,14 +183,15 @@ def test_rights_that_are_not_passed_on_in_time_are_paid_for(claim) -> None:
 
 @pytest.mark.parametrize("how", DELAYS)
 @pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
-def test_a_trade_that_was_due_before_the_deadline_settles_in_time_for_an_election(mode, how) -> None:
-    """The delay covers the day of both, and ends before the market opens."""
+@pytest.mark.parametrize("until_ms", [at(TODAY + 1, 21), at(TODAY + 2, 5)], ids=["evening", "next morning"])
+def test_a_trade_that_was_due_before_the_deadline_settles_in_time_for_an_election(mode, how, until_ms) -> None:
+    """The delay covers the market hours on the day of both, and ends before the market opens again."""
     world = with_outturns(house.house(mode, alice={RIGHTS: 290}, bob={CASH: 20_000}))
     house.join(world, "alice", "bob")
     terms = announce(world, LAPSE, days=1)
     legs = [leg("alice", "bob", RIGHTS, 290), leg("bob", "alice", CASH, 2_900)]
     world.do(house.traded(legs, settle_day=TODAY + 1), "sse")
-    delay(world, how, at(TODAY, 23), at(TODAY + 1, 20) if how == "none" else at(TODAY + 2, 5))
+    delay(world, how, at(TODAY, 23), at(TODAY + 1, 20) if how == "none" else until_ms)
     world.do(Elect(BOB, terms.id, RIGHTS, 290), "bob")
     world.pass_days(2)
     assert (world.free("alice", CASH), world.free("bob", NEW_SHARE)) == (2_900, 250)

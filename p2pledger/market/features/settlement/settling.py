@@ -24,7 +24,7 @@ both in sync.
 
 The cut-off is enforced by block time: an automatic attempt after the day's cut-off is late like any other. From rules
 version 5 on, in a market with rules for fails, an attempt that only waited in a backlog is evaluated as of that cut-off
-(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay has carried past a waiting reorganisation.
+(``BlockContext.as_of_ms``). From version 6 on, so is one that any delay would carry past a reorganisation.
 """
 
 from __future__ import annotations
@@ -40,9 +40,10 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_ac
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
-from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.conditions.reorganisations import Closure, Involved
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.agreement import close
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
@@ -431,16 +432,24 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Settle as of its own day a trade that a delay has carried past a record date which still waits, if that succeeds.
+    """Settle as of its own day a trade that a delay would carry past a reorganisation, if that succeeds.
 
     On the next business day its rights would have lapsed, and its buyer could no longer elect.
     """
     cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < place.as_of_ms:
         return False
-    closures = (books.row(Closure, Closure.key(leg.asset)) for leg in legs_of(books, identifier))
-    is_waiting = any(each is not None and row.due_ms <= each.record_ms for each in closures)
-    return is_waiting and _attempt(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
+    closes_ms = (each for leg in legs_of(books, identifier) for each in _closing_times(books, leg.asset))
+    is_overtaken = any(row.due_ms <= each <= calendar.next_settlement_ms(0, place.time_ms) for each in closes_ms)
+    return is_overtaken and _attempt(books, replace(place, cut_off_ms=cut_off_ms), identifier, row) is None
+
+
+def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
+    """Yield when an asset's register has closed, and when its announced reorganisations close it."""
+    if (closure := books.row(Closure, Closure.key(asset))) is not None:
+        yield closure.record_ms
+    actions = (require_action(books, key[17:49]) for key, _ in books.rows(Involved, Involved.prefix(asset)))
+    yield from (x.record_ms for x in actions if x.terms.asset == asset and x.status is ActionStatus.ANNOUNCED)
 
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
