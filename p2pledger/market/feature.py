@@ -45,6 +45,12 @@ class Withdraw(Protocol):
     def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> None: ...
 
 
+class Reduce(Protocol):
+    """Frees at least an amount of an encumbrance's units and keeps the rest, or returns False and changes nothing."""
+
+    def __call__(self, books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int, /) -> bool: ...
+
+
 class PassTitle(Protocol):
     """Records that an amount of the encumbered units now belongs to the target. The caller moves the units."""
 
@@ -63,6 +69,7 @@ class Encumbrancer:
     ``pass_title``  how it records a new owner of its units; None if its row names no owner
     ``takers``      the accounts that receive something in exchange for the units; None if there is no exchange
     ``key``         the key of its row, given the reference
+    ``reduce``      what an order tries before ``withdraw``; None if it always ends the whole object
     """
 
     name: str
@@ -72,6 +79,7 @@ class Encumbrancer:
     pass_title: PassTitle | None = None
     takers: Callable[[Books, bytes], Iterable[bytes]] | None = None
     key: Callable[[bytes], bytes] = bytes
+    reduce: Reduce | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -135,7 +135,7 @@ def _follow(books: Books, place: BlockContext, movement: Movement, account: byte
             rest = (Attachment(spot, item.amount - gone, item.reserved),) if item.amount > gone else ()
             change_over(books, place, identifier, account, asset, replace(over, attached=(*others, *rest)))
             if comes_back:
-                yield from taking(books, identifier, order, asset, account, gone)
+                yield from taking(books, place, identifier, order, asset, account, gone)
 
 
 def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
@@ -180,7 +180,7 @@ def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: byte
             assert row is not None, "the state is broken: an order lost what it takes"
             rest = replace(row, all_take=wanted - part) if found.all_take else replace(row, takes=wanted - part)
             change_over(books, place, identifier, subject, named, rest)
-        yield from taking(books, identifier, order, asset, account, part)
+        yield from taking(books, place, identifier, order, asset, account, part)
 
 
 ORDER_GUARD = OrderGuard()

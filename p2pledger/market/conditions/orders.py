@@ -26,6 +26,7 @@ from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table, TableRow, fields_of
+from p2pledger.market.conditions.late_seizures import Seized, note_seized
 from p2pledger.market.conditions.parties import MOST_ACCOUNTS, accounts_of, live_accounts_of, party_of
 from p2pledger.market.conditions.pools import PoolFreeze
 from p2pledger.market.conditions.powers import Outcome
@@ -419,10 +420,11 @@ def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) ->
 
 
 def taking(
-    books: Books, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
+    books: Books, place: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:
     """Free units to the order's target; what it has no room for (below 2^64 in all) stays."""
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
+        note_seized(books, place, asset, [Seized(order.entered_ms, account, order.target, amount)])
         purpose = Purpose(order, identifier)
         yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)

@@ -11,6 +11,7 @@ from p2pledger.market.conditions.reorganisations import (
     register_closed,
     require_none_closed,
 )
+from p2pledger.market.features.corporate_actions.register_closure import require_room_for_freeze
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import FundAction
@@ -24,6 +25,8 @@ def require_registers_open(books: Books, place: BlockContext, operation: Operati
     """Refuse an operation with ``register_closed``, if it has read an asset whose register is closed to it."""
     if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         require_none_closed(books, place)
+    elif isinstance(operation, Order) and operation.asset and not (operation.party or operation.account):
+        require_room_for_freeze(books, operation.asset)
     elif not isinstance(operation, Order | Appeal | FreezeNotes | ReleaseNotes):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(books, place, operation, asset):

@@ -107,7 +107,10 @@ class Gate(Enum):
     FLAGS_BY_ASSET = 6, "A regulatory order or a debt adds to the cost of a block only in the assets that it concerns."
     SIMPLE_DEALINGS = 6, "Trading orders, instructions, allocations and crossings are simple, and may bear surcharges."
     POOLS_HAVE_NO_LEGS = 6, "An instruction with a leg of a pool's account is always refused; the core accepted it."
-    EVENTS_IN_DATE_ORDER = 6, "A stop or outage no longer reorders splits, dividends, votes and redemptions."
+    EVENTS_IN_DATE_ORDER = (
+        6,
+        "A stop or outage no longer reorders splits, dividends, votes and redemptions, or cuts options short.",
+    )
     WAITING_ACTIONS_STAY_LOCAL = 6, "A stuck reorganisation no longer blocks other securities or regulatory orders."
     OPEN_BUSINESS_FOLLOWS = 6, "Settled trades and business in other securities no longer prolong a reorganisation."
     ONE_COMMIT_POINT = 6, "A reorganisation cancels and takes nothing until it is sure to complete in usable assets."

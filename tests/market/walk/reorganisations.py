@@ -115,7 +115,7 @@ def add_ways(ways, before, after, acts):
     elections = [(act.action, act.by, act.option) for act in acts if isinstance(act, Elect)]
     if any(isinstance(act, Order) for act in acts):
         elections += [
-            (x.action, x.account, x.option) for key, x in before.rows(Election) if not after.row(Election, key)
+            (x.action, x.account, x.option) for key, x in before.rows(Election) if after.row(Election, key) != x
         ]
     for action, holder, option in elections:
         terms, reference = require_reorganisation(after, action).terms, election_id(action, holder, option)

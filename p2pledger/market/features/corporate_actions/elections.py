@@ -79,7 +79,7 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, 
     account, terms, units = operation.by, change.terms, operation.units
     outturn = change.outturn(units)
     _require(bool(outturn), "so few units bring nothing")
-    paid = ceil(change.credits(units)[1].amount * change.price)
+    paid = _subscription(change, units)
     if max(paid, *outturn.values()) > U64_MAX:
         raise Refused(Reason.OVERFLOW)
     for asset, amount in outturn.items():
@@ -103,6 +103,10 @@ def _elect(books: Books, place: BlockContext, change: Change, operation: Elect, 
     _count(books, row, units)
 
 
+def _subscription(change: Change, units: int) -> int:
+    return ceil(change.credits(units)[1].amount * change.price)
+
+
 def _deposits(terms: AnnounceReorganisation, row: Election) -> list[tuple[bytes, int]]:
     return [(terms.asset, row.units), *([(terms.money, row.paid)] if row.paid else [])]
 
@@ -118,14 +122,17 @@ def _withdraw_promises(books: Books, change: Change, row: Election) -> None:
         holders.withdraw(books, asset, row.account, amount)
 
 
-def return_election(books: Books, place: BlockContext, row: Election, operation: int = 0) -> None:
-    """Delete an election, and free its units and money."""
-    spot, account = election_spot(row), row.account
-    books.put(Election, Election.key(spot.reference), None)
-    _count(books, row, -row.units)
-    terms = require_reorganisation(books, row.action).terms
-    _withdraw_promises(books, Change(books, terms, 0, row.option), row)
-    for asset, amount in _deposits(terms, row):
+def return_election(books: Books, place: BlockContext, row: Election, operation: int = 0, kept: int = 0) -> None:
+    """Delete an election, or reduce it to ``kept`` units, and free the other units and their money."""
+    spot, account, terms = election_spot(row), row.account, require_reorganisation(books, row.action).terms
+    change = Change(books, terms, 0, row.option)
+    rest = replace(row, units=kept, paid=_subscription(change, kept))
+    books.put(Election, Election.key(spot.reference), rest if kept else None)
+    _count(books, row, kept - row.units)
+    _withdraw_promises(books, change, row)
+    for asset, amount in change.outturn(kept).items():
+        holders.promise(books, asset, account, amount)
+    for asset, amount in _deposits(terms, replace(row, units=row.units - kept, paid=row.paid - rest.paid)):
         purpose = Purpose(row, row.action)
         move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation, purpose))
 
@@ -136,6 +143,21 @@ def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> N
     assert row is not None, "units are set aside for an election that has ended"
     require_asset(books, require_reorganisation(books, row.action).terms.asset)
     return_election(books, place, row, Order.code)
+
+
+def reduce_for_order(books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int) -> bool:
+    """After the record date the holder may be unable to elect again, so an order frees only what it takes."""
+    row = books.row(Election, Election.key(reference))
+    assert row is not None, "units are set aside for an election that has ended"
+    if not place.has(Gate.EVENTS_IN_DATE_ORDER) or place.time_ms < require_action(books, row.action).record_ms:
+        return False
+    change = Change(books, require_reorganisation(books, row.action).terms, 0, row.option)
+    if asset == change.asset:
+        kept = row.units - amount
+    else:  # The most units whose outturn the remaining money buys.
+        kept = ceil(((row.paid - amount) // change.price + 1) / change.parts[0].ratio) - 1
+    return_election(books, place, row, Order.code, kept if change.outturn(kept) else 0)
+    return True
 
 
 def is_frozen(books: Books, place: BlockContext, terms: AnnounceReorganisation, row: Election) -> bool:

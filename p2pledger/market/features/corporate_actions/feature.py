@@ -126,7 +126,12 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         encumbrancers=(
             Encumbrancer("corporate action", Bucket.PAID_IN, Table.CORPORATE_ACTIONS, key=ActionRow.key),
             Encumbrancer(
-                "election", Bucket.ESCROWED, Table.CORPORATE_ACTIONS, elections.withdraw_for_order, key=Election.key
+                "election",
+                Bucket.ESCROWED,
+                Table.CORPORATE_ACTIONS,
+                elections.withdraw_for_order,
+                key=Election.key,
+                reduce=elections.reduce_for_order,
             ),
         ),
         tasks=reports.tasks,

@@ -12,6 +12,8 @@ from typing import NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import require_asset
+from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.reorganisations import Change, Credit, Term
 from p2pledger.market.features.corporate_actions.positions import (
     delivery,
@@ -91,6 +93,8 @@ class PlainHoldings:
 
     def _is_unguarded(self, books: Books) -> bool:
         change = self._change
+        if change.others and require_asset(books, change.asset).flags & AssetFlag.ORDERED:
+            return False  # A freeze of all holders follows into the outturns.
         return not is_counted(books, change.asset) and all(
             is_unguarded(books, asset, change.terms.by) for asset in change.others
         )

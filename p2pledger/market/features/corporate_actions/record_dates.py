@@ -35,6 +35,7 @@ from p2pledger.market.conditions.corporate_actions import (
     set_claim_days,
 )
 from p2pledger.market.conditions.instruments import circulating, is_mirror
+from p2pledger.market.conditions.late_seizures import record_former_holders, seizures_in
 from p2pledger.market.conditions.omnibus import is_being_seized
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure, closed_before
@@ -139,7 +140,7 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, p
             if row.terms.kind is ActionKind.RIGHTS:  # It may have waited for an event of the rights (``is_held``).
                 release(books, place, asset)
         update_closure(books, place, asset)
-        return cost + is_reorganisation
+        return cost + is_reorganisation + len(seizures_in(books, asset))
     if closed_before(books, [asset], U64_MAX if is_reorganisation else row.record_ms):
         return cost  # This date concerns the new units, so the reorganisation ends it afterwards.
     if is_reorganisation and put_off and put_off(books, place, identifier, row):
@@ -162,7 +163,8 @@ def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: Acti
             schedule(books, place.time_ms, DueKind.DELIST_BOOKS, asset.ljust(32, b"\0"))
         schedule(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier)
     else:
-        put_action(books, identifier, replace(row, status=ActionStatus.RECORDING))
+        row = record_former_holders(books, identifier, replace(row, status=ActionStatus.RECORDING))
+        put_action(books, identifier, row)
         set_asset_flag(books, asset, AssetFlag.RECORDED, True)
         set_claim_days(books, asset)
         if place.has(Gate.PAGED_RECORD_DATES):  # If this date was parked, the task may have run in vain.
@@ -185,13 +187,13 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
         record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
         books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
         if not (is_held(books, record, each) if is_ordered else closed_before(books, [asset], row.record_ms)):
-            each = replace(each, status=ActionStatus.RECORDING)
+            each = record_former_holders(books, record, replace(each, status=ActionStatus.RECORDING))
             set_asset_flag(books, asset, AssetFlag.RECORDED, True)
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
         put_action(books, record, each)
         if is_ordered:
             update_closure(books, place, asset)
-    return len(registers)
+    return len(registers) + sum(len(seizures_in(books, asset)) for asset in registers)
 
 
 def _put_off(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> bool:

@@ -7,8 +7,8 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_asset
-from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
+from p2pledger.engine.ledger.tables import AssetFlag, Holding
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.certificates import GrantOfClass
 from p2pledger.market.conditions.corporate_actions import (
@@ -20,6 +20,7 @@ from p2pledger.market.conditions.corporate_actions import (
     vote_records_of,
 )
 from p2pledger.market.conditions.instruments import circulating
+from p2pledger.market.conditions.late_seizures import forget_seizures
 from p2pledger.market.conditions.omnibus import Seizing, is_being_seized
 from p2pledger.market.conditions.reorganisations import (
     Change,
@@ -41,6 +42,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Step,
     paid_assets,
     put_reorganisation,
+    require_reorganisation,
 )
 from p2pledger.market.features.corporate_actions.reorganisation_rules import (
     involved_in,
@@ -54,7 +56,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_steps import (
     next_step,
     page_size,
 )
-from p2pledger.market.holdings.backlog import start_backlog
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since, start_backlog
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, resume_postponed, schedule, schedule_resumption
 from p2pledger.market.holdings.flags import set_asset_flag
@@ -64,6 +66,7 @@ from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.reasons import Reason
 
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
@@ -72,6 +75,8 @@ _MAX_WAITS: Final = 1_500
 _MAX_PARKED: Final = 1_024
 """So many parked tasks are searched for those of running reorganisations."""
 _RESUME_PAGE: Final = 1_024
+_MAX_FROZEN: Final = 512
+"""The holdings whose outturns a freeze of all holders can hold, if it comes after the commit point."""
 
 
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
@@ -114,7 +119,8 @@ def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int
     closure = books.row(Closure, Closure.key(terms.asset))
     assert closure is not None, "the state is broken: a reorganisation has not closed its register"
     end_ms = closure.grace_end_ms or closure.record_ms
-    is_late = not closure.grace_end_ms and place.time_ms > end_ms + CURE_MS
+    was_down = pauses_since(books, place, end_ms, MIN_PAUSE_MS)
+    is_late = not closure.grace_end_ms and (was_down or place.time_ms > end_ms + CURE_MS)
     if (is_late or is_hit(books, end_ms)) and not require_asset(books, terms.asset).flags & AssetFlag.MATURED:
         change = Change(books, terms, circulating(books, terms.asset))
         has_options = any(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)))
@@ -162,6 +168,15 @@ def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorg
         other.terms.kind is ActionKind.REORGANISATION or (other.pay_ms < record_ms and is_being_paid(books, at, other))
         for at, other in others.items()
     )
+
+
+def require_room_for_freeze(books: Books, asset: bytes) -> None:
+    """Refuse a freeze of all holders that can neither stop a reorganisation nor hold the outturns still to be paid."""
+    for row in (require_reorganisation(books, each.action) for each in conversions(books) if each.asset == asset):
+        is_paying = row.needs and row.is_counted and row.step is not Step.FUND and row.step <= Step.CONVERT_POSITIONS
+        if is_paying and any(islice(books.rows(Holding, asset), _MAX_FROZEN, None)):
+            rule = f"action {row.terms.id.hex()[:8]} pays over {_MAX_FROZEN} holders: freeze parties instead"
+            raise Refused(Reason.ORDER_TOO_WIDE, rule)
 
 
 def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> Progress:
@@ -231,6 +246,8 @@ def resume_tasks(books: Books, place: BlockContext, row: Reorganisation) -> Prog
 def resume_after_closure(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: queues the next tasks that have waited for an asset's register, or all if it names no asset."""
     asset = reference[:16] if any(reference) else b""
+    if asset:
+        forget_seizures(books, asset)
     count = resume_postponed(books, _RESUME_PAGE, asset)
     if count == _RESUME_PAGE:
         schedule_resumption(books, asset)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from p2pledger.market.conditions.late_seizures import LateSeizures
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import NativeFreeze, OrderOver, OrderRow
 from p2pledger.market.feature import (
@@ -51,7 +52,18 @@ def declare_orders(catalogue: Catalogue) -> Feature:
     """A regulatory order reaches the encumbrances of every feature in the catalogue."""
     return Feature(
         name="orders",
-        rows=(OrderRow, OrderOver, Seizing, BucketSum, Summed, Restated, DeferredOrder, MarketStop, NativeFreeze),
+        rows=(
+            OrderRow,
+            OrderOver,
+            Seizing,
+            BucketSum,
+            Summed,
+            Restated,
+            DeferredOrder,
+            LateSeizures,
+            MarketStop,
+            NativeFreeze,
+        ),
         rules={Order: OrderRule(catalogue), Appeal: AppealRule(), StopMarket: StopMarketRule()},
         scheduled_tasks={
             DueKind.ORDER_EXPIRY: expire_order,

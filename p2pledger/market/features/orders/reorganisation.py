@@ -8,7 +8,8 @@
     takes a quantity of later credits   takes the outturns of that quantity
     waits for encumbered units          waits for the same share of each outturn in that spot
     reaches an omnibus customer         reaches the customer's shares in the outturns
-    freezes all holders                 stops every reorganisation that pays in another asset or ends the units
+    freezes all holders                 stops every reorganisation that pays in another asset or ends the units. If
+                                        it comes after the commit point, it holds each outturn that is paid later
 
 An order that catches all later credits also catches those of a security among the outturns, so units that are on their
 way do not escape it. A freeze does so only if the holder had none of that security, which it must leave free.
@@ -25,8 +26,9 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table
 from p2pledger.market.conditions.held import holds_on
+from p2pledger.market.conditions.late_seizures import LateSeizures, follow_seizures
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
     Attachment,
@@ -42,6 +44,7 @@ from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
 from p2pledger.market.features.orders.deferral import DeferredOrder
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
@@ -109,6 +112,7 @@ def follow_position(
     if books.is_empty(Table.ORDERS_OVER):
         return
     asset = credits[0].asset
+    _follow_freezes_of_all(books, place, account, spot.bucket, credits)
     for identifier, subject, order, over in _orders_naming(books, place, asset, account):
         _follow_hold(books, place, identifier, subject, order, over, account, spot, units, credits)
     if spot.bucket is not Bucket.FREE:
@@ -118,6 +122,18 @@ def follow_position(
             if amount and _over(books, customer, each, identifier).is_empty:
                 # Any row over a customer stops its share. With a base of 0 it holds none of its own account's units.
                 change_over(books, place, identifier, customer, each, OrderOver(holds=amount, base=0))
+
+
+def _follow_freezes_of_all(
+    books: Books, place: BlockContext, account: bytes, bucket: Bucket, credits: Sequence[Credit]
+) -> None:
+    """Such a freeze came after the commit point, or it would have stopped the reorganisation."""
+    asset, paid = credits[0].asset, [each for each in credits[1:] if each.amount]
+    if paid and place.has(Gate.ONE_COMMIT_POINT) and require_asset(books, asset).flags & AssetFlag.ORDERED:
+        for key, _ in list(books.rows(OrderOver, NOBODY + asset)):
+            if (order := _standing(books, place, key[48:])) is not None and bucket in order.buckets:
+                for credit in paid:
+                    _hold_more(books, place, key[48:], account, credit.asset, credit.amount)
 
 
 def _orders_naming(
@@ -201,6 +217,7 @@ def follow_election(
 
     A deferred order with a quantity reaches only as many accepted units as its subject's other units fall short.
     """
+    _follow_freezes_of_all(books, place, account, Bucket.ESCROWED, credits)
     for identifier, part in held.items():
         whole = units
         if (order := _deferred(books, identifier)) is not None and order.quantity:
@@ -268,6 +285,8 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
         return
     if (order := _deferred(books, identifier)) is not None and (order.quantity or not order.catches_later):
         return  # Its row is unlimited only while it waits.
+    if subject == NOBODY and place.has(Gate.ONE_COMMIT_POINT):
+        return  # The outturn has other holders too.
     for asset in _securities(books, change):
         accounts = accounts_of(books, subject) if over.all_hold else (subject,)
         if not any(books.holding(asset, account).total for account in accounts):
@@ -324,4 +343,5 @@ FOLLOWERS: Final = (
     Follower(OrderOver, Stage.PREPARE, _extend_freeze),
     Follower(OrderOver, Stage.RESTATE, _restate),
     Follower(Restated, Stage.RESTATE, _forget, lambda asset: Restated.prefix()),
+    Follower(LateSeizures, Stage.RESTATE, follow_seizures, LateSeizures.prefix, Gate.EVENTS_IN_DATE_ORDER),
 )

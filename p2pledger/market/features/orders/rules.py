@@ -423,8 +423,9 @@ def _concerns(books: Books, order: OrderRow, party: bytes) -> bool:
     if not order.asset:
         return order.is_market_stop and party_of(books, party) == party
     asset = require_asset(books, order.asset)
+    held = {subject for subject, _ in order.over}  # It may hold the outturns of former holders.
     return party == asset.issuer or any(
-        books.holding(order.asset, account).total for account in {party, *accounts_of(books, party)}
+        account in held or books.holding(order.asset, account).total for account in {party, *accounts_of(books, party)}
     )
 
 

@@ -28,8 +28,10 @@ from typing import TYPE_CHECKING, Final
 from p2pledger._moved import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
-from p2pledger.engine.ledger.tables import Asset
-from p2pledger.market.conditions.omnibus import require_no_seizure
+from p2pledger.engine.ledger.tables import Asset, AssetFlag
+from p2pledger.market.conditions.custody import beneficiaries_of
+from p2pledger.market.conditions.late_seizures import MAX_NOTES, Seized, is_record_date_held, note_seized, seizures_in
+from p2pledger.market.conditions.omnibus import in_proportion, require_no_seizure
 from p2pledger.market.conditions.order_guard import catchable
 from p2pledger.market.conditions.orders import (
     EVERY_ASSET,
@@ -71,6 +73,7 @@ _MOST_LOOKS: Final = 65_536
 """Most holdings that one order looks at: accounts times assets."""
 _MOST_EFFECTS: Final = 512
 """Most spots from which one order takes."""
+_CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reopens"
 
 
 def subject_of(order: OrderRow) -> tuple[bytes, bool]:
@@ -117,6 +120,8 @@ def seize(
     named, skipped = _named_spots(books, order), b""
     for asset, holders in list(holdings_in(books, order, left_out)):
         require_asset(books, asset)  # It may be converting.
+        if len(seizures_in(books, asset)) >= MAX_NOTES:
+            raise Refused(Reason.ORDER_TOO_WIDE, rule=_CLOSED_RULE)
         accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
         skipped = min({*holders} - {*accounts}, default=skipped)
         for account in accounts if is_exact else ():
@@ -195,16 +200,23 @@ def _reach(
         loss = amount - catchable(books, place, asset, account)
         if loss > 0 and place.has(Gate.PAGED_SEIZURES):  # The house's units do not suffice.
             require_no_seizure(books, account, asset)
+            is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and require_asset(books, asset).flags & AssetFlag.CLOSED
             if not limits.admits_customers(asset, account):
+                if is_closed and is_record_date_held(books, place):
+                    raise Refused(Reason.ORDER_TOO_WIDE, rule=_CLOSED_RULE)
                 take_free(books, place, order, asset, account, amount - loss, identifier)
                 begin_seizing(books, account, asset, order.target, loss)
                 return amount, None
+            losses = in_proportion(dict(beneficiaries_of(books, account, asset)), loss) if is_closed else {}
+            notes = (Seized(order.entered_ms, account, account, units, who) for who, units in losses.items())
+            note_seized(books, place, asset, notes)
         take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
     keeper = catalogue.encumbrancer_of(books, spot)
     assert keeper is not None, "units are encumbered, and nothing keeps them"
     if keeper.withdraw is not None:
-        keeper.withdraw(books, place, spot.reference)
+        if keeper.reduce is None or not keeper.reduce(books, place, spot.reference, asset, amount):
+            keeper.withdraw(books, place, spot.reference)
         # Orders that catch what becomes free come first, so less may be left of it.
         amount = min(amount, catchable(books, place, asset, account))
         take_free(books, place, order, asset, account, amount, identifier)
@@ -214,6 +226,7 @@ def _reach(
             keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
         # What lies on the units stays; a controller who gets them himself holds them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
+        note_seized(books, place, asset, [Seized(order.entered_ms, account, order.target, amount)])
         purpose = Purpose(order, identifier)
         move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
         return amount, None
@@ -246,7 +259,7 @@ def take_free(
     identifier: bytes = b"",
 ) -> None:
     """Move free units to the target. ``identifier`` names the order in statements."""
-    for movement in taking(books, identifier, order, asset, account, amount):
+    for movement in taking(books, place, identifier, order, asset, account, amount):
         move(books, place, movement)
 
 

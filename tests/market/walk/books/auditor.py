@@ -59,6 +59,7 @@ from tests.market.walk.books.reorganisations import Reorganisations
 from tests.market.walk.books.repos import Repos
 from tests.market.walk.books.restrictions import Restrictions
 from tests.market.walk.books.segregation import segregation
+from tests.market.walk.books.seizures import Seizures
 from tests.market.walk.books.stops import Stops
 from tests.market.walk.confidential import Pools
 from tests.market.walk.cross_ledger import Votes
@@ -75,9 +76,10 @@ class Auditor:
         self.ran: list[DueKind] = []
         self.has_runs = False
         """Whether the last block had holders for the core. The rule took them, because the books follow its journal."""
-        self._debts, self._income = Debts(dict(Books(version).rows(Obligation))), Income(self.counts)
+        self._debts, self._seizures = Debts(dict(Books(version).rows(Obligation))), Seizures()
+        self._income, self._customers = Income(self.counts, self._seizures), Customers(self.counts, self._seizures)
         self._contracts, self._penalties = Contracts(self.counts), Penalties(self.counts)
-        self._customers, self._cycles, self._repos = Customers(self.counts), Cycles(self.counts), Repos(self.counts)
+        self._cycles, self._repos = Cycles(self.counts), Repos(self.counts)
         self._board, self._exchange = Board(self.counts), Exchange(self.counts)
         self._ballots = Ballots(self.counts)
         self._channels = Channels(self.counts)
@@ -173,6 +175,8 @@ class Auditor:
         with self._containing():
             for book in (self._debts, self._income, self._contracts, self._customers, self._cycles, self._exchange):
                 self._findings += book.task(task)
+            if place.rules_version >= 6:
+                self._seizures.task(task)
             if place.rules_version >= 5:
                 self._findings += self._repos.task(task)
             count = len(self._reorganisations.ended)
@@ -239,6 +243,7 @@ class Auditor:
             ],
         )
         self._contracts.enter(block)
+        self._seizures.block(block)
         for book in (self._debts, self._income, self._penalties, self._customers, self._exchange):
             self._findings += book.block(block)
         self._findings += self._ballots.block(block)

@@ -12,6 +12,7 @@ from p2pledger.market.conditions.instruments import instrument_of, is_mirror
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting
@@ -29,7 +30,7 @@ class _Grant:
     left: int = 0
     """All but the cancelled options."""
     grace_day: int = 0
-    """The last day of exercise, if a stop or a closed register has moved it."""
+    """The last day of exercise, if a stop, an outage or a closed register has moved it."""
 
     def has_expired(self, day):
         return 0 < (self.grace_day or self.terms.expiry_day) < day
@@ -69,6 +70,7 @@ def _limits(block):
 class CapTables:
     def __init__(self, counts):
         self._counts, self._live, self._grants = counts, {}, {}
+        self._last_ms = self._outage_end_ms = 0
 
     def block(self, block):
         for _, was, row in sorted(block.changed(EntryRow), key=lambda each: each[0]):
@@ -96,13 +98,17 @@ class CapTables:
     def _options(self, block):
         """The books forget the grants of a class that is reorganised, and check no terms of other shapes."""
         day, owed, is_known = block.time_ms // DAY_MS, Counter(), True
+        if block.time_ms > self._last_ms + MIN_PAUSE_MS:
+            self._outage_end_ms = block.time_ms
+        self._last_ms = block.time_ms
         for _, was, now in block.changed(GrantRow):
             if was and now and was.grace_day != now.grace_day and now.terms.grant in self._grants:
                 self._grants[now.terms.grant].grace_day = day + 1
                 key = Closure.key(was.terms.asset)
                 closure = block.before.row(Closure, key) or block.after.row(Closure, key)
-                if not block.may_move(was.expiry_ms) and not (closure and closure.record_ms < was.expiry_ms):
-                    yield "the expiry of options has moved without a stop"
+                was_down = block.rules_version >= 6 and self._outage_end_ms > was.expiry_ms + MIN_PAUSE_MS
+                if not (block.may_move(was.expiry_ms) or was_down or (closure and closure.record_ms < was.expiry_ms)):
+                    yield "the expiry of options has moved without a stop or an outage"
         for act in block.operations:
             grant = self._grants.get(getattr(act, "grant", None))
             if isinstance(act, GrantOptions) and not act.conditions and not act.allocation:

@@ -22,6 +22,7 @@ from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.market.parties import Allocate
 from tests.market.walk.books.income import income_of
 from tests.market.walk.books.records import Block, Task, name, redemption
+from tests.market.walk.books.seizures import Seizures
 
 Share = tuple[bytes, bytes, bytes]
 """Account, asset, customer."""
@@ -30,6 +31,7 @@ Share = tuple[bytes, bytes, bytes]
 @dataclass
 class Customers:
     counts: Counter[str]
+    seizures: Seizures
     announced: dict[bytes, ActionRow] = field(default_factory=dict)
     lacking: dict[bytes, Counter[Share]] = field(default_factory=dict)
     """By corporate action, from its record date until it is paid: the money that each customer has yet to get."""
@@ -41,10 +43,13 @@ class Customers:
     def take_registers(self, books: Books, has_ended: Callable[[ActionRow], bool]) -> None:
         """Note the customers' entitlements for each record date that has ended."""
         for identifier in [each for each, row in self.announced.items() if has_ended(row)]:
-            terms = self.announced.pop(identifier).terms
-            shares = [(_share(key), row.amount) for key, row in books.rows(Beneficiary) if key[48:] != NOBODY]
+            action = self.announced.pop(identifier)
+            terms, shares = action.terms, self.seizures.undone(action)
+            shares.update(
+                {x[:32] + x[48:]: row.amount for x, row in books.rows(Beneficiary) if x[32:48] == terms.asset}
+            )
             self.lacking[identifier] = Counter(
-                {(at, terms.money, who): _income(terms, n) for (at, asset, who), n in shares if asset == terms.asset}
+                {(x[:32], terms.money, x[32:]): _income(terms, n) for x, n in shares.items() if any(x[32:])}
             )
 
     def task(self, task: Task) -> Iterator[str]:

@@ -34,6 +34,7 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.outturns import Outturns
 from tests.market.walk.books.records import Block, Task, name
+from tests.market.walk.books.seizures import Seizures
 
 _MAX_WAIT_MS = 35 * DAY_MS
 _MAX_BLOCKS = 20
@@ -80,6 +81,7 @@ class Distribution:
 @dataclass
 class Income:
     counts: Counter[str]
+    seizures: Seizures
     actions: dict[bytes, Distribution] = field(default_factory=dict)
     legs: dict[bytes, list[tuple[int, list[LegRow]]]] = field(default_factory=dict)
     """By transformed trade: its legs for the record dates up to each time, and at last its present legs."""
@@ -98,6 +100,7 @@ class Income:
             if row.terms.kind is ActionKind.REDEMPTION:  # Its holders are those who surrender units.
                 continue
             action.holders.update({key[16:]: each.total for key, each in books.rows(Holding, row.terms.asset)})
+            action.holders.update({who: n for who, n in self.seizures.undone(row).items() if not who[32:]})
             for key, cycle in books.rows(CycleRow):  # An irrevocable cycle counts as paid out.
                 if cycle.phase is Phase.PAYING_OUT:
                     for at, net in books.rows(Net, Net.prefix(key[1:21], row.terms.asset)):

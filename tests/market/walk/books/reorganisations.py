@@ -305,11 +305,24 @@ class Reorganisations:
             if all((row.amount if row else 0) == wanted[asset] for asset, row in rows.items()):
                 if not units:
                     del event.elections[account, option]
+            elif rows[terms.asset] and _is_reduced(block, event, account, units, rows):
+                event.elections[account, option] = rows[terms.asset].amount
             elif any(rows.values()):
                 yield f"an election of {name(account)} has set aside the wrong amounts"
             else:
                 is_taken = any(x.source == account and x.operation == Order.code for x in block.movements)
                 yield from self._void(Election(terms.id, account, option, units, 0), is_taken)
+
+
+def _is_reduced(block: Block, event: Event, account: bytes, units: int, rows: dict[bytes, Encumbrance]) -> bool:
+    """After the record date, an election loses only the units that an order takes, or whose money it takes."""
+    terms, kept, taken = event.terms, rows[event.terms.asset].amount, Counter()
+    for each in block.movements:
+        taken[each.asset] += each.amount * (each.source == account and each.cause is Cause.ORDER)
+    paid = rows[terms.money].amount if rows.get(terms.money) else 0
+    is_explained = 0 < units - kept <= (units if paid and taken[terms.money] else taken[terms.asset])
+    is_late = block.rules_version >= 6 and block.time_ms >= event.record_ms
+    return is_late and is_explained and paid == Outturns.of(terms, block.after).subscription(kept)
 
 
 def _ended_by(task: Task, event: Event) -> Iterator[str]:

@@ -1,0 +1,114 @@
+"""A seizure in a closed register takes its units at once, and leaves earlier record dates to the former holder.
+
+A record date that is held ends later than the seizure, although it is dated before it. So the ledger notes what an
+order takes while a register is closed. The notes follow the units through the reorganisations that come first. A record
+date up to the order's time then counts these units for the former holder, for income and for votes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import ClassVar, Final
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    open_actions_of,
+    require_action,
+    vote_records_of,
+    write_down,
+)
+from p2pledger.market.conditions.custody import allocated
+from p2pledger.market.conditions.reorganisations import Change, Closure, closed_before
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.schema.forms import Formed
+
+MAX_NOTES: Final = 4_096
+"""A closed register with so many notes accepts no further seizure."""
+
+
+@dataclass(frozen=True, slots=True)
+class Seized(Formed):
+    """An order of this time took units from an account, or from a customer's share in it, for the target's own part."""
+
+    order_ms: int
+    account: bytes
+    target: bytes
+    units: int
+    customer: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class LateSeizures(PartRow):
+    """Under an asset, until its register has reopened: the notes in the order of their movements."""
+
+    table: ClassVar[Table] = Table.CORPORATE_ACTIONS
+    kind: ClassVar[int] = 42
+
+    notes: tuple[Seized, ...] = ()
+
+
+def seizures_in(books: Books, asset: bytes) -> tuple[Seized, ...]:
+    return (books.row(LateSeizures, LateSeizures.key(asset)) or LateSeizures()).notes
+
+
+def note_seized(books: Books, place: BlockContext, asset: bytes, seized: Iterable[Seized]) -> None:
+    """Note the units of orders that are not older than the closure of their register."""
+    closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.EVENTS_IN_DATE_ORDER) else None
+    if closure and (late := [each for each in seized if each.units and each.order_ms >= closure.record_ms]):
+        sums = Counter[Seized]()  # An order that catches later credits may take many.
+        for each in (*seizures_in(books, asset), *late):
+            sums[replace(each, units=0)] += each.units
+        notes = tuple(replace(each, units=min(units, U64_MAX)) for each, units in sums.items())
+        books.put(LateSeizures, LateSeizures.key(asset), LateSeizures(notes))
+
+
+def follow_seizures(books: Books, place: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
+    books.put(LateSeizures, key, None)
+    for asset in (change.asset, *change.others):
+        notes = (replace(each, units=change.outturn(each.units).get(asset, 0)) for each in row.notes)
+        note_seized(books, place, asset, notes)
+
+
+def forget_seizures(books: Books, asset: bytes) -> None:
+    """Delete the notes of a register that has reopened. No record date may be overdue."""
+    if seizures_in(books, asset) and not closed_before(books, [asset], U64_MAX):
+        books.put(LateSeizures, LateSeizures.key(asset), None)
+
+
+def is_record_date_held(books: Books, place: BlockContext) -> bool:
+    """Return whether the holders of income or of a vote have yet to be recorded in any closed register."""
+    closed = (key[1:17] for key, _ in books.rows(Closure))
+    identifiers = (each for asset in closed for each in open_actions_of(books, asset) + vote_records_of(books, asset))
+    actions = (require_action(books, each, or_for_vote=True) for each in identifiers)
+    return any(each.status is ActionStatus.ANNOUNCED and each.record_ms <= place.time_ms for each in actions)
+
+
+def record_former_holders(books: Books, identifier: bytes, row: ActionRow) -> ActionRow:
+    """Record both sides of the seizures since a record date that ends now. Return the action for the caller to store.
+
+    No more units count for a former holder than the target still has, so the total stays the supply.
+    """
+    asset, accounts, shares = row.terms.asset, Counter[bytes](), Counter[tuple[bytes, bytes]]()
+    for each in reversed(seizures_in(books, asset)):
+        if each.order_ms >= row.record_ms:
+            own = books.holding(asset, each.target).total - allocated(books, each.target, asset)
+            units = min(each.units, own + shares[each.target, b""])
+            shares[each.target, b""] -= units
+            shares[each.account, each.customer] += units
+            accounts[each.target] -= units
+            accounts[each.account] += units
+    for account, change in accounts.items():
+        row = write_down(books, identifier, row, account, books.holding(asset, account).total + change)
+    for (account, customer), change in shares.items():
+        if customer:
+            units = allocated(books, account, asset, customer) + change
+            row = write_down(books, identifier, row, account, units, customer)
+    return row
