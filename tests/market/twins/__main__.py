@@ -35,7 +35,7 @@ def table(counts):
     sections = {section: [] for section, _ in sorted(counts, key=lambda each: (each[0][0].isupper(), each))}
     for (section, name), number in counts.most_common():
         sections[section].append(f"{name} {number:,}")
-    return "\n".join(f"{section:14}{', '.join(parts)}" for section, parts in sections.items())
+    return "\n".join(f"{section:16}{', '.join(parts)}" for section, parts in sections.items())
 
 
 def seed_range(text):

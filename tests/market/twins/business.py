@@ -33,7 +33,7 @@ from p2pledger.primitives.market.offerings import (
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.programs import DeployProgram
-from p2pledger.primitives.market.repos import AgreeRepoTerms, IncomeTo, OpenRepo, RepoKind
+from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, IncomeTo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import (
     BookPhase,
     EnterTradingOrder,
@@ -45,7 +45,7 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import asset_text, register_code
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
-from tests.market.market_world import account
+from tests.market.market_world import HOUR_MS, account
 from tests.market.programs import assembly
 from tests.market.trading import affirm, instruct, leg, lock
 from tests.market.twins.deal import WIND_DOWN, Deal, Input, described
@@ -173,6 +173,23 @@ class Repo(Delivery):
 
     def stage(self, twin, operations):
         return twin.books.row(RepoRow, RepoRow.key(operations[1].id)).status.name.lower()
+
+
+@described
+class MarginedRepo(Repo):
+    """An hour later the haircut rises to 75%, so that the seller is called. The sides may agree to close out."""
+
+    closed_at: int | None = None
+
+    def inputs(self):
+        yield Input(self.at, self._open)
+        yield Input(self.at + HOUR_MS, self._raise_haircut)
+        if self.closed_at:
+            yield Input(self.closed_at, lambda twin: [CloseOutRepos(*reversed(self.accounts), CASH, agreed=True)])
+
+    def _raise_haircut(self, twin):
+        eligible = Eligible(ASSETS[self.asset], read_rate("75%"))
+        return [replace(twin.sent[self][0], eligible=(eligible,), threshold=LOT, grace_days=0)]
 
 
 @described

@@ -17,6 +17,7 @@ class Input(NamedTuple):
 
     at: int
     build: Callable
+    is_election: bool = False
 
 
 class Printed:

@@ -22,7 +22,6 @@ from tests.market.market_world import account
 from tests.market.small_market import key
 from tests.market.twins.business import (
     Auction,
-    Clawback,
     Delivery,
     Freeze,
     Offering,
@@ -32,10 +31,11 @@ from tests.market.twins.business import (
     Trade,
 )
 from tests.market.twins.disturbances import Split
-from tests.market.twins.events import Ballot, DragAlong, Event, Reorganisation, is_odd
+from tests.market.twins.events import Ballot, Options, Reorganisation, RestrictedSale, is_odd
 from tests.market.twins.market import (
     ASSETS,
     LAST_DAY,
+    LOT,
     OMNIBUS,
     PARTIES,
     PRICE_FEN,
@@ -50,15 +50,19 @@ class Legitimate(Enum):
     """The legitimate differences, each with its business reason."""
 
     INTEREST = "Repo interest and settlement penalties are the price of time, so a delay changes them."
-    ROUNDING = "Each position is rounded on its own, so fractions depend on where the units are on the record date."
+    ROUNDING = (
+        "Each position is rounded on its own, so fractions depend on where the units are on the record date. An "
+        "exercise price is rounded up to eight decimals, which weigh more in a smaller share."
+    )
     UNCONCLUDED = (
         "An order or a subscription binds nobody until it is executed. A split cancels it, and a delayed auction or "
         "allotment may come after its expiry or after a record date. A repo whose whole term a delay has taken never "
-        "starts, so its buyer lends nothing and earns no income."
+        "starts, so its buyer lends nothing and earns no income. A sale of restricted shares is conditional until "
+        "the time for first refusals has ended, which a delay extends."
     )
-    REGULATOR_FIRST = (
-        "A regulator never waits for a late reorganisation. Its release saves an election that was frozen at the "
-        "deadline, and its seizure precedes the record dates that wait."
+    OPEN_ELECTIONS = (
+        "A grace period keeps elections open. A release in that time saves one that was frozen at the deadline, and a "
+        "freeze stops one that an outage has kept back."
     )
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
     TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
@@ -121,6 +125,21 @@ def _rounding(deals):
     return (len(deals) + len(PARTIES)) * prod(max(1, Fraction(each)) for each in ratios)
 
 
+def _exercise_prices(deals, disturbance, party):
+    """Return the most fen that the rounding of exercise prices can move between a holder of options and the issuer.
+
+    Only a stock dividend makes a price uneven without an odd ratio. From then on, each change of units adds less than
+    10^-8 to the price of each option. A payment is rounded to a fen.
+    """
+    changes = [deal for deal in deals if isinstance(deal, Reorganisation) and deal.asset in ("share", "successor")]
+    options = sum(x.lots * LOT for x in deals if isinstance(x, Options) and party in (x.holder, "issuer"))
+    if not (options and isinstance(disturbance, Split) and any(x.kind == "stock_dividend" for x in changes)):
+        return 0
+    changes = [x for x in (*changes, *disturbance.own_deals()) if x.kind in ("split", "stock_dividend", "merger")]
+    ratios = [Fraction(x.outturns[0][1]) + (x.kind == "stock_dividend") for x in changes if x.outturns[0][0] != "cash"]
+    return len(ratios) * options * prod(max(1, each) for each in ratios) / 10**6 + 1
+
+
 def _interest(deals, party):
     """Return a bound on a party's repo interest and penalties: a basis point a day, until the wind-down is over."""
     charged = (deal for deal in deals if isinstance(deal, Repo) or (isinstance(deal, Trade) and deal.market == "GROSS"))
@@ -139,7 +158,7 @@ def unconcluded(disturbance, deals, late):
         is_covered = isinstance(deal, Repo) and day_of(disturbance.ends_at) >= day_of(deal.at) + deal.lag + deal.days
         return is_covered and deal.income_to == "buyer" and deal in late.get(LAST_DAY, ())
 
-    return [deal for deal in met if isinstance(deal, Auction | Offering) or never_started(deal)]
+    return [deal for deal in met if isinstance(deal, Auction | Offering | RestrictedSale) or never_started(deal)]
 
 
 def lapsed_rights(disturbance, deals, late):
@@ -151,20 +170,17 @@ def lapsed_rights(disturbance, deals, late):
 
 
 def overtakes(order, calm, disturbed):
-    """Return whether a regulator's input of this moment goes ahead of an event that only the calm twin has had."""
-    if not isinstance(order, Freeze | Clawback) or not disturbed.disturbance.is_delay:
+    """Return whether a freeze or its release meets its holder's election, which is still open in only one twin."""
+    if not isinstance(order, Freeze) or not disturbed.disturbance.is_delay:
         return False
-    behind = [
-        deal
+    is_release = calm.world.now_ms >= order.lifted_at
+    return any(
+        each.holder == order.holder and (is_release or disturbed.disturbance.input_time(each.at) > each.at)
         for deal in calm.sent
-        if isinstance(deal, Reorganisation | DragAlong)
+        if isinstance(deal, Reorganisation)
         and deal.stage(calm, calm.sent[deal]) != deal.stage(disturbed, disturbed.sent[deal])
-    ]
-    if isinstance(order, Clawback):
-        events = (deal for deal in calm.sent if isinstance(deal, Event) and deal.asset == order.asset)
-        return bool(behind) and any(deal.record_day < calm.today for deal in events)
-    electors = {each.holder for deal in behind for each in getattr(deal, "elections", ())}
-    return calm.world.now_ms >= order.lifted_at and order.holder in electors
+        for each in deal.elections
+    )
 
 
 def _pooled(found, deliveries):
@@ -194,12 +210,14 @@ def compare(calm, disturbed, late, used):
                 continue
             party, asset, *kind = item
             allowed = rounding * (2 * PRICE_FEN if asset == "cash" else 1)
+            allowed += _exercise_prices(deals, disturbance, party) if asset == "cash" and not kind else 0
             if gap <= allowed:
                 used.add(Legitimate.ROUNDING)
             elif asset == "cash" and not kind and disturbance.is_delay and gap <= allowed + _interest(deals, party):
                 used.add(Legitimate.INTEREST)
             else:
-                change = int(found[item] - expected[item])
+                change = Fraction(found[item] - expected[item])
+                change = int(change) or float(change)
                 yield f"{party}: {change:+,} {' '.join((*kind, asset))}{subject}"
 
     yield from unequal(values(calm), values(disturbed), "")

@@ -7,7 +7,7 @@ from tests.market.market_world import DAY_MS, HOUR_MS
 from tests.market.twins import business, disturbances, events
 from tests.market.twins.deal import WIND_DOWN
 from tests.market.twins.events import Election, Reorganisation
-from tests.market.twins.market import FIRST_DAY, INVESTORS, MARKETS, SECURITIES, SHORT, day_of, when
+from tests.market.twins.market import CENTRAL, FIRST_DAY, INVESTORS, MARKETS, SECURITIES, SHORT, day_of, when
 from tests.market.twins.pair import Scenario
 
 _MINUTE_MS = 60_000
@@ -173,6 +173,22 @@ class _Draw(Random):
     def freeze(self, at, asset, holder, later):
         return business.Freeze(at, asset, holder, self.maybe(later, 0.7, WIND_DOWN), *self.choices((True, False), k=2))
 
+    def rare_deals(self, asset):
+        """Return at most one of each, because they set the terms of a whole agreement or share.
+
+        No pledge is closed out: it would pay its interest in collateral.
+        """
+        at, (seller, buyer), lots = self.time(0, 3), self.sample(INVESTORS, 2), self.randint(1, 5)
+        repo = self.repo(at, asset, seller, CENTRAL, lots)
+        repo = business.MarginedRepo(
+            **vars(repo) | {"days": self.randint(3, 6)},
+            closed_at=self.maybe(self.after(at, 4), 0.6 * (repo.kind == "title_transfer")),
+        )
+        share = asset if asset in _SHARES else "share"
+        sale = events.RestrictedSale(self.time(-1, 2), share, seller, buyer, lots)
+        sale = replace(sale, preempted_at=self.maybe(self.after(sale.at, 2)))
+        return self.maybe([repo], 0.3, []) + self.maybe([sale], 0.15, [])
+
     # Disturbances
 
     def period(self, days):
@@ -243,6 +259,14 @@ class _Draw(Random):
         return first_ms - self.randint(1, 48 * 60) * _MINUTE_MS
 
 
+def _kept_back(deal, outage):
+    """Move the elections for a record date that ends in an outage into that outage."""
+    at = outage.begins_at + _MINUTE_MS
+    if not isinstance(deal, Reorganisation) or not at < when(deal.record_day + 1) <= outage.ends_at:
+        return deal
+    return replace(deal, elections=tuple(replace(each, at=max(each.at, at)) for each in deal.elections))
+
+
 def draw(seed, upgrades=False):
     """Return the scenario of a seed. With ``upgrades``, its disturbed twin starts under rules version 5."""
     generator = _Draw(seed)
@@ -256,4 +280,7 @@ def draw(seed, upgrades=False):
     deals += [generator.ex_dividend(*each) for each in ex_days if generator.random() < 0.5]
     disturbance = generator.disturbance(assets, days, deals)
     deals += generator.exposed(disturbance, deals)
+    if isinstance(disturbance, disturbances.Outage):
+        deals = [_kept_back(deal, disturbance) for deal in deals]
+    deals += _Draw(f"rare {seed}").rare_deals(assets[seed % len(assets)])
     return Scenario(disturbance, tuple(deals), generator.upgrade(disturbance, days) if upgrades else None)

@@ -12,7 +12,14 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Fund
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.cap_table import ExerciseOptions, GrantOptions, SetShareClass
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect, Outturn, ReorganisationKind
-from p2pledger.primitives.market.restrictions import ConsentToDrag, ProposeDrag, RestrictTransfers
+from p2pledger.primitives.market.restrictions import (
+    AcceptSale,
+    ConsentToDrag,
+    ExerciseFirstRefusal,
+    OfferSale,
+    ProposeDrag,
+    RestrictTransfers,
+)
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.rates import read_rate
@@ -153,7 +160,7 @@ class Reorganisation(Event):
 
     def inputs(self):
         yield Input(self.at, self._announce)
-        yield from (Input(each.at, partial(self._elect, each)) for each in self.elections)
+        yield from (Input(each.at, partial(self._elect, each), is_election=True) for each in self.elections)
         if self.withdrawn_at:
             yield Input(self.withdrawn_at, lambda twin: [WithdrawAction(each.id) for each in twin.sent[self]])
 
@@ -231,6 +238,35 @@ class Options(Deal):
 
     def _exercise(self, twin):
         return [ExerciseOptions(ASSETS[self.asset], self.salt().hex(), twin.units(self.asset, self.lots) // 2)]
+
+
+@described
+class RestrictedSale(Deal):
+    """The company restricts the share. For two days the investors may buy first, and the dealer may take half a lot."""
+
+    seller: str
+    buyer: str
+    lots: int
+    preempted_at: int | None = None
+
+    def inputs(self):
+        yield Input(self.at, self._offer)
+        if self.preempted_at:
+            yield Input(self.preempted_at, self._preempt)
+
+    def _offer(self, twin):
+        asset, buyer = ASSETS[self.asset], account(self.buyer)
+        yield RestrictTransfers(ISSUER, asset, CASH, investor_refusal=True, investor_days=2)
+        terms = twin.units(self.asset, self.lots), twin.price(self.asset, PRICE_FEN), when(twin.today + 5)
+        yield (sale := OfferSale(account(self.seller), self.salt(), buyer, asset, *terms))
+        yield AcceptSale(buyer, sale.id)
+
+    def _preempt(self, twin):
+        sale, units = twin.sent[self][1], twin.units(self.asset, 1) // 2
+        return [ExerciseFirstRefusal(account(CENTRAL), sale.id, sale.asset, units)]
+
+    def stage(self, twin, operations):
+        return status_of(require_sale(twin.books, operations[1].id))
 
 
 @described

@@ -7,8 +7,11 @@ The business stays comparable by one rule: an input counts only if both twins ac
     the calm twin refuses it                               it is undone in both
     only the disturbed twin refuses it                     it is undone in both, and sent again an hour later
 
+An election that meets an outage is the exception: the calm twin gets it on time, and the other as soon as it accepts
+it, which may be in a grace period.
+
 A refusal by the disturbed twin alone is a finding if no delay explains it, if it outlasts the delay, or if a stop keeps
-a regulator waiting. An announcement is the exception, because a rare combination of actions may be refused by name.
+a regulator waiting. An announcement is excused, because a rare combination of actions may be refused by name.
 """
 
 from collections import Counter
@@ -19,11 +22,11 @@ from itertools import count
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.accounts.conservation import check_conservation
 from tests.market.market_world import HOUR_MS
-from tests.market.twins.business import Crossing, Freeze, Supply, Trade
+from tests.market.twins.business import Crossing, Freeze, MarginedRepo, Supply, Trade
 from tests.market.twins.deal import WIND_DOWN, Deal
 from tests.market.twins.differences import Legitimate, compare, lapsed_rights, overtakes, unconcluded
 from tests.market.twins.disturbances import Disturbance, Split, Stop
-from tests.market.twins.events import DragAlong, Event, Options
+from tests.market.twins.events import DragAlong, Event, Options, RestrictedSale
 from tests.market.twins.market import LAST_DAY, SECURITIES, SHORT, WIND_DOWN_DAY, date, day_of, time_text, when
 from tests.market.twins.twin import Restless, Twin
 
@@ -98,18 +101,27 @@ class _Pair:
     def _disturb(self, time_ms, deal, inputs):
         """Send an input to the disturbed twin alone."""
         twin = self.disturbed
-        if operations := list(inputs[0].build(twin)):
-            refusal, before = twin.send(operations, max(time_ms, twin.world.now_ms + 1))
-            if refusal:
-                twin.world = before
-            else:
-                twin.sent.setdefault(deal, operations)
+        if (operations := list(inputs[0].build(twin))) and twin.accepts(operations, time_ms):
+            twin.sent.setdefault(deal, operations)
         if deal in twin.sent:
             self._next(self._disturb, deal, inputs[1:], time_ms)
+
+    def _elect_late(self, time_ms, deal, election):
+        """If the disturbed twin never accepts it, the comparison shows the loss."""
+        twin = self.disturbed
+        if twin.accepts(election.build(twin), time_ms):
+            self.result.counts["inputs", "accepted in a grace period"] += twin.today > deal.record_day
+        elif time_ms < _PATIENCE and deal.stage(twin, twin.sent[deal]) == "announced":
+            self._at(time_ms + HOUR_MS // 2, self._elect_late, deal, election)
 
     def _offer(self, time_ms, deal, inputs):
         """Send an input to both twins."""
         twins = self.calm, self.disturbed
+        if inputs[0].is_election and (ready_ms := self.disturbance.input_time(time_ms)) > time_ms:
+            if self.calm.accepts(inputs[0].build(self.calm), time_ms):
+                self._at(ready_ms, self._elect_late, deal, inputs[0])
+            self._next(self._offer, deal, inputs[1:], time_ms)
+            return
         if (ready_ms := self._ready_ms(time_ms, deal)) > time_ms:
             self._at(ready_ms, self._offer, deal, inputs)
             return
@@ -138,9 +150,14 @@ class _Pair:
         last_ms = max(self.calm.world.now_ms, self.disturbed.world.now_ms)
         if (ready_ms := self.disturbance.input_time(max(time_ms, last_ms + 1))) > time_ms:
             return ready_ms + 1_000
-        if deal.states_units and time_ms < _PATIENCE and self._is_behind(deal.asset):
+        if deal.states_units and time_ms < _PATIENCE and (self._is_behind(deal.asset) or self._is_late_repo(deal)):
             return time_ms + HOUR_MS
         return time_ms
+
+    def _is_late_repo(self, deal):
+        """A close-out ends other business before a repo's start than after it."""
+        twins = (self.calm, self.disturbed) if isinstance(deal, MarginedRepo) and deal in self.calm.sent else ()
+        return len({deal.stage(twin, twin.sent[deal]) for twin in twins}) > 1
 
     def _is_behind(self, asset):
         """Return whether a quantity of the asset would have different meanings in the twins now."""
@@ -162,7 +179,7 @@ class _Pair:
             return time_ms + HOUR_MS
         if is_announcement and self.calm.today < deal.record_day:
             return when(max(self.calm.today + 1, 0), 8)
-        may_refuse = is_announcement or isinstance(deal, Options | DragAlong | Crossing)
+        may_refuse = is_announcement or isinstance(deal, Options | DragAlong | RestrictedSale | Crossing)
         if not expected and not (may_refuse and disturbance.own_deals() and not disturbance.shared_deals()):
             if not unconcluded(disturbance, [deal], self.late):
                 self.result.findings.append(f"{deal.feature} is refused: {found}")
@@ -187,7 +204,7 @@ def play(scenario, rules_version):
     touched = {
         Legitimate.UNCONCLUDED: unconcluded(scenario.disturbance, scenario.deals, pair.late),
         Legitimate.LAPSED_RIGHTS: lapsed_rights(scenario.disturbance, scenario.deals, pair.late),
-        Legitimate.REGULATOR_FIRST: pair.overtaking,
+        Legitimate.OPEN_ELECTIONS: pair.overtaking,
     }
     for difference, excused in touched.items():
         if result.findings and excused:  # Their units blur all that follows, so the rest is compared without them.

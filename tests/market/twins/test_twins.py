@@ -1,26 +1,31 @@
 """The twin runs find the known faults of rules version 5, and their list of legitimate differences hides none."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from p2pledger.market import agenda
+from p2pledger.market.features.cap_table import grants
+from p2pledger.market.features.corporate_actions import record_dates, register_closure
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES
+from tests.market.market_world import account
 from tests.market.twins import business, disturbances, events, pair
-from tests.market.twins.business import Auction, Freeze, Repo, Trade
+from tests.market.twins.business import Auction, Clawback, Freeze, MarginedRepo, Repo, Trade
 from tests.market.twins.differences import Legitimate
-from tests.market.twins.disturbances import Outage
+from tests.market.twins.disturbances import Disturbance, Outage, Split, Stop
 from tests.market.twins.draw import draw
-from tests.market.twins.events import Ballot, Dividend, Election, Reorganisation
-from tests.market.twins.market import when
+from tests.market.twins.events import Ballot, Dividend, Election, Options, Reorganisation
+from tests.market.twins.market import CASH, when
 from tests.market.twins.pair import Scenario, play
 from tests.market.twins.shrink import shrink
+from tests.market.twins.twin import Twin
 from tests.sizes import sized
 
 KNOWN_FAULTS = {
     # The seed, and the disturbance and deals to which it shrinks. Search for new seeds if you change ``draw.py``.
-    "record dates out of order: income": (145, "Outage", ["Dividend", "Merger"]),
+    "record dates out of order: income": (2059, "Outage", ["Dividend", "Merger"]),
     "record dates out of order: votes": (476, "Stop", ["Ballot", "Conversion"]),
     "conversion lost to redemption": (96, "Stop", ["Call", "Conversion"]),
     "amounts left in old units: market claim": (53, "Split", ["Dividend", "FailingTrade"]),
@@ -49,7 +54,9 @@ EFFECTS = {
     "done": ("Split", "StockDividend", "SpinOff", "Merger", "PartialCall", "Options", "Program", "Crossing", "Freeze"),
     "done with elections": ("Merger", "Conversion", "Tender", "Exercise"),
     "settled": ("Trade", "FailingTrade", "NettedTrade"),
-    "ended": ("Repo", "Forward", "SecuredLoan"),
+    "ended": ("Repo", "Forward", "SecuredLoan", "MarginedRepo"),
+    "closed_out": ("MarginedRepo",),
+    "completed": ("RestrictedSale",),
     "filled": ("RestingOrder", "Auction"),
     "open": ("Ballot",),
     "fulfilled": ("Escrow",),
@@ -72,6 +79,7 @@ def test_seeded_pairs_find_nothing_and_every_feature_takes_effect():
     assert {*+compared} == {"Stop", "Outage", "Backlog", "Split", "Lapse", "Parked"}
     assert compared.total() > 0.85 * len(seeds)
     assert counts["pairs", "in which a deal ran late"] > 0.2 * len(seeds)
+    assert counts["inputs", "accepted in a grace period"]
     assert [(each, stage) for stage, features in EFFECTS.items() for each in features if not counts[each, stage]] == []
 
 
@@ -94,7 +102,7 @@ NEEDS = {
         Reorganisation(when(0, 8), "share", 2, "split", (("share", "3/7", 1),)),
     ),
     Legitimate.UNCONCLUDED: (Auction(when(1, 9), "share", "alice", "bob", 1), DIVIDEND),
-    Legitimate.REGULATOR_FIRST: (
+    Legitimate.OPEN_ELECTIONS: (
         Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), (Election(when(0, 9), "bob", 1),)),
         Freeze(when(1, 9), "bond", "bob", lifted_at=when(3, 9)),
     ),
@@ -122,6 +130,58 @@ def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeyp
     monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.PAY_CLAIMS: lambda *_: 1})
     findings = play(scenario, NEWEST_RULES).findings
     assert [each for each in findings if "invariant" not in each] == ["alice: +1,000,000 cash", "bob: -1,000,000 cash"]
+
+
+@pytest.mark.parametrize("ratio", ["1/10", "10"])
+def test_an_exercise_price_may_differ_by_its_last_decimal_and_no_more(monkeypatch, ratio):
+    """A stock dividend of 10% makes 0.02 into 0.01818182, and the 0.20 after a reverse split into 0.18181819."""
+    dividend = Reorganisation(when(-10, 13), "share", 4, "stock_dividend", (("share", "1/10", 1),))
+    scenario = Scenario(
+        Split(when(-14, 12), "share", 3, ratio), (Options(when(-13, 16), "share", "frank", 4), dividend)
+    )
+    result = play(scenario, NEWEST_RULES)
+    assert (result.findings, result.counts["legitimate", "ROUNDING"]) == ([], 1)
+    put = grants._put
+
+    def coarse(journal, row, *changes):
+        put(journal, replace(row, price=row.price + -row.price % 100), *changes)
+
+    monkeypatch.setattr(grants, "_put", coarse)
+    [finding] = play(scenario, NEWEST_RULES).findings
+    assert finding.startswith("frank: ")
+
+
+def test_a_seizure_that_takes_an_earlier_dividend_is_found(monkeypatch):
+    conversion = Reorganisation(when(0, 9), "bond", 1, "conversion", (("share", "2", 1),))
+    scenario = Scenario(
+        Stop(when(1, 23), when(5, 9)), (conversion, DIVIDEND, Clawback(when(3, 9), "share", "alice", 4))
+    )
+    assert play(scenario, NEWEST_RULES).findings == []
+    monkeypatch.setattr(record_dates, "record_former_holders", lambda books, identifier, row: row)
+    assert play(scenario, NEWEST_RULES).findings == ["alice: -4,000,000 cash", "court: +4,000,000 cash"]
+
+
+def test_an_election_that_an_outage_keeps_back_needs_the_grace_period(monkeypatch):
+    elections = (Election(when(2, 15), "bob", 1),)
+    conversion = Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), elections)
+    scenario = Scenario(Outage(when(2, 12), when(3, 0, 30)), (conversion,))
+    result = play(scenario, NEWEST_RULES)
+    assert (result.findings, result.counts["inputs", "accepted in a grace period"]) == ([], 1)
+    monkeypatch.setattr(register_closure, "pauses_since", lambda *_: [])
+    assert "bob: -2,000,000 share" in play(scenario, NEWEST_RULES).findings
+
+
+def test_a_margined_repo_is_called_for_a_quarter_of_its_collaterals_value():
+    """Its cash is half of that value, and the haircut leaves a quarter. Interest adds a basis point a day."""
+    repo = MarginedRepo(when(0, 9), "share", "alice", "dealer", 4, 20)
+    twin = Twin(Disturbance(), NEWEST_RULES, ())
+    for each in repo.inputs():
+        twin.advance(each.at)
+        twin.sent.setdefault(repo, operations := list(each.build(twin)))
+        assert twin.accepts(operations, each.at)
+    before = twin.books.holding(CASH, account("alice")).locked
+    twin.advance(when(3))
+    assert 0 <= twin.books.holding(CASH, account("alice")).locked - before - repo.cash // 4 <= 3 * repo.cash // 20_000
 
 
 def test_a_pair_whose_disturbance_does_not_take_place_is_not_counted():

@@ -61,6 +61,13 @@ class Twin:
                 return f"{receipt.reason.title} {outcome.rules.get(index, '')}".strip(), before
         return "", before
 
+    def accepts(self, operations, time_ms):
+        """Send operations to this twin alone, and undo them if one is refused."""
+        refusal, before = self.send(operations, max(time_ms, self.world.now_ms + 1))
+        if refusal:
+            self.world = before
+        return not refusal
+
     def _block(self, transactions, time_ms):
         if time_ms >= self._upgrade_ms:
             self.world.rules_version = self._rules_version
