@@ -193,9 +193,14 @@ def calls(program: ProgramArgument, since: _SinceOption = 0, caller: _OnlyOption
     """List a program's deployment, calls and wake-ups, failed ones too. It needs a node with an index."""
     from dataclasses import replace
 
+    from p2pledger.client.programs.values import plain_value, value_text
+
     found = _runs(program, caller, since, query)
     if query.as_json:
-        lines = [{**plain_of(replace(run, events=())), "events": events_plain(run.events)} for run in found]
+        lines = [
+            {**plain_of(replace(run, events=(), result=plain_value(run.result))), "events": events_plain(run.events)}
+            for run in found
+        ]
         emit("p2pledger.program_calls/1", {"lines": lines})
         return
     print_list(
@@ -203,7 +208,7 @@ def calls(program: ProgramArgument, since: _SinceOption = 0, caller: _OnlyOption
         ("run", lambda run: run.id),
         ("time", lambda run: time_text(run.time_ms)),
         ("caller", lambda run: run.caller),
-        ("call", lambda run: run.call),
+        ("call", lambda run: run.call if run.result is None else f"{run.call} -> {value_text(run.result)}"),
         (">gas", lambda run: f"{run.gas_used:,}"),
         ("failure", lambda run: run.failure),
     )

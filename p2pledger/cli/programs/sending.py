@@ -95,13 +95,14 @@ async def _sent(sending: Sending, client: Client, prepared: Prepared, remote: Re
 
     def tell() -> None:
         if sending.as_json:
-            emit(
-                "p2pledger.program_call/1",
-                {"program": prepared.program.hex(), **ending.values, **run_plain(outcome)},
-            )
+            values = {"program": prepared.program.hex(), **ending.values, **run_plain(outcome)}
+            more = {"is_result_omitted": outcome.is_result_omitted, "warnings": outcome.warnings}
+            emit("p2pledger.program_call/1", {**values, **more})
         else:
             ending.tell(operation="program", made=prepared.program.hex() * isinstance(operation, DeployProgram))
             print_run(outcome)
+            if outcome.is_result_omitted or outcome.events is None:
+                say("The receipt does not hold all of the result and the events, and no index has them")
         if ending.code:
             raise SystemExit(1)
 
@@ -195,7 +196,8 @@ def publish(
 
     compiled, reader = compile_file(file), Remote(directory).if_here(who)
     line, _ = read_view(directory, node, lambda client, names: program_named(client, names, program), reader)
-    files = (compiled.abi, line.abi, line.has_abi), (compiled.source, line.source, line.has_source)
+    abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abis)]
+    files = *abis, (compiled.source, line.source, line.has_source)
     if not (missing := [data for data, stated, is_there in files if not is_there and sha256(data).digest() == stated]):
         why = "its files are published, or its deployment states other hashes"
         raise InvalidInput("the program lacks nothing of this source", why=why, code="unknown_file")

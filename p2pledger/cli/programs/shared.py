@@ -71,7 +71,12 @@ def events_plain(events: Iterable[Event]) -> list[dict[str, Any]]:
 def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
     from p2pledger.client.programs.values import plain_value
 
-    failure = run.failure and {"reason": run.failure.reason, "line": run.failure.line, "where": run.failure.where}
+    failure = run.failure and {
+        "reason": run.failure.reason,
+        "line": run.failure.line,
+        "where": run.failure.where,
+        "error": run.failure.error and events_plain([run.failure.error])[0],
+    }
     events = None if run.events is None else events_plain(run.events)
     return {"gas_used": run.gas_used, "result": plain_value(run.result), "events": events, "failure": failure}
 
@@ -84,12 +89,14 @@ def print_run(run: Simulation | ProgramOutcome) -> None:
     for event in run.events or ():
         print(f"event  {event}")
     if run.failure is not None:
-        _say_failure(run.failure)
+        _say_failure(run.failure, run.rule)
     if run.gas_used:
         print(f"gas  {run.gas_used:,}")
 
 
-def _say_failure(failure: Failure) -> None:
+def _say_failure(failure: Failure, rule: str) -> None:
+    if failure.reason != rule:
+        say(f"  error: {failure.reason}")
     say(f"  where: {failure.where}")
     if failure.hint:
         say(f"  next:  {failure.hint}")

@@ -184,6 +184,7 @@ class Deliveries(Submissions):
         and is random by default.
         """
         readable(operations)
+        _require_runnable(operations)
         with preparing():
             if max_fee is None:
                 height, max_fee = 0, await self.least_fee() * len(operations)
@@ -293,6 +294,7 @@ class Deliveries(Submissions):
                 except ConnectionLost:
                     await self.reconnect()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights
+            _require_runnable(operations)
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
@@ -475,6 +477,15 @@ class Deliveries(Submissions):
 def name_reused(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
+
+
+def _require_runnable(operations: Sequence[Operation]) -> None:
+    """Refuse to deploy code that needs a missing feature. The ledger does so only from rules version 6 on."""
+    for each in operations:
+        if bytecode := getattr(each, "bytecode", b""):  # A client that only trades loads no market operations.
+            from p2pledger.primitives.market.bytecode import require_nothing_missing, scan_deployment
+
+            require_nothing_missing(scan_deployment(bytecode))
 
 
 def _body(signed: bytes) -> Transaction:

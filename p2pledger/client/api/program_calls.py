@@ -8,7 +8,6 @@ from contextlib import suppress
 from dataclasses import astuple, dataclass, replace
 from functools import partial
 from hashlib import sha256
-from operator import length_hint
 from typing import Any, Final, TypeAlias
 
 import trio
@@ -16,6 +15,7 @@ import trio
 from p2pledger.client.api.book_names import account_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.program_files import (
+    MAX_GETTERS,
     OpenedProgram,
     file_of,
     interface_of,
@@ -38,6 +38,7 @@ from p2pledger.client.api.program_results import (
     Verification,
 )
 from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.client.api.retired import history_of
 from p2pledger.client.programs.compiler import (
     COMPILER,
     Compiled,
@@ -53,6 +54,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.bytecode import Scan, require_nothing_missing, scan_deployment
 from p2pledger.primitives.market.programs import (
     MAX_DATA_BYTES,
     MAX_GAS,
@@ -69,9 +71,12 @@ from p2pledger.primitives.responses.programs import (
     ProgramLine,
     ProgramReceipt,
     ProgramRun,
+    ProgramRuns,
     ProgramSimulation,
     ProgramTrace,
+    RunReceipt,
     TraceStep,
+    events_hash,
 )
 
 Source: TypeAlias = str | os.PathLike[str] | Compiled
@@ -114,6 +119,15 @@ class Prepared:
             return None
         return self.coder.result(self.entry, self.operation.data, output)
 
+    def failure(self, output: bytes, stated: str, line: int) -> Failure:
+        """``stated`` is the ledger's short description."""
+        coder = self.coder
+        if self.entry is not None and isinstance(self.operation, CallProgram):
+            coder = coder.beside_arguments(self.entry, self.operation.data[4:])
+        return Failure(
+            coder.reason(output, stated), line, place_text(self.name, self.source, line), coder.error(output)
+        )
+
     def events(self, events: Sequence[ProgramEvent]) -> tuple[Event, ...]:
         return tuple(self.coder.event(each) for each in events if each.program == self.program)
 
@@ -125,11 +139,14 @@ async def compiled_of(source: Source) -> Compiled:
 def prepare_deployment(
     names: Names, now_ms: int, who: str, compiled: Compiled, arguments: Arguments, allow: Allow, **terms: str | int
 ) -> Prepared:
-    """``terms`` are ``name``, ``slots`` and ``salt``."""
+    """``terms`` are ``name``, ``slots`` and ``salt``. Raises InvalidInput ``missing_feature``."""
     coder = Coder(compiled.interface, names, {}, now_ms)
     constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
     if "@" in str(name):
         raise InvalidInput("a program's name has no @", hint="Give another name", code="bad_field")
+    scan = scan_deployment(compiled.bytecode)
+    line = coder.interface.line_at(scan.missing.pc) if scan.missing else 0
+    require_nothing_missing(scan, place_text(str(name), compiled.source, line) if line else "")
     fields = {
         "by": who,
         "bytecode": compiled.bytecode + coder.encode(constructor, arguments),
@@ -142,7 +159,12 @@ def prepare_deployment(
     operation = replace(operation, allowances=allowances_of(allow, names))
     coder = coder.beside_arguments(constructor, operation.bytecode[len(compiled.bytecode) :])
     files = tuple(PublishProgramFile(operation.by, operation.id, each) for each in (compiled.abi, compiled.source))
-    return Prepared(operation, operation.id, operation.name, compiled.source, coder, constructor, files)
+    warning = "; ".join(_zeros_read(scan))
+    return Prepared(operation, operation.id, operation.name, compiled.source, coder, constructor, files, warning)
+
+
+def _zeros_read(scan: Scan) -> list[str]:
+    return [f"the program reads {name}, which is always zero here" for name in sorted(scan.zeros)]
 
 
 async def prepare_call(
@@ -174,8 +196,8 @@ async def prepare_call(
     files = line.program, program_name(line, names), opened.source, opened.coder
     if function is None:
         return Prepared(WakeProgram(caller, line.program), *files)
-    entry = opened.interface.function(function, length_hint(arguments))  # The coder refuses what is no list.
-    if len(data := opened.coder.encode(entry, arrange(entry, arguments))) > MAX_DATA_BYTES:
+    entry, data = opened.coder.call(function, arguments, arrange)
+    if len(data) > MAX_DATA_BYTES:
         raise InvalidInput(f"the arguments exceed {MAX_DATA_BYTES:,} bytes", code="bad_field")
     operation = CallProgram(caller, line.program, data, gas, allowances_of(allow, names))
     return Prepared(operation, *files, entry, warning=warning_of(line))
@@ -202,7 +224,7 @@ async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
                 again = await read_data(client, operation.program, deployer, operation.data, prepared.coder.now_ms)
                 if (again.pc, again.gas_used) == (run.pc, run.gas_used):
                     prepared = replace(prepared, operation=replace(operation, by=deployer))
-        raise ProgramFailed(await _failure(client, prepared, run.failure, run.pc))
+        raise ProgramFailed(await _failure(client, prepared, run.output, run.failure, run.pc))
     return replace(found, statement=prepared.result(run.output))
 
 
@@ -233,7 +255,7 @@ async def simulation_of(client: Questions, prepared: Prepared, *, traces: bool) 
     [run] = found.run
     if traces:
         return explained(simulation, prepared, run, *await _steps(client, prepared))
-    failure = None if run.status == "returned" else await _failure(client, prepared, run.failure, run.pc)
+    failure = None if run.status == "returned" else await _failure(client, prepared, run.output, run.failure, run.pc)
     return replace(explained(simulation, prepared, run, [], False), failure=failure)
 
 
@@ -248,7 +270,7 @@ def explained(
         gas_used=run.gas_used,
         result=prepared.result(run.output) if has_returned else None,
         events=prepared.events(run.events),
-        failure=None if has_returned else Failure(run.failure, line, place_text(prepared.name, prepared.source, line)),
+        failure=None if has_returned else prepared.failure(run.output, run.failure, line),
         lines=lines,
         steps=tuple(steps),
         is_cut=is_cut,
@@ -284,7 +306,7 @@ def _traced_lines(prepared: Prepared, steps: Sequence[TraceStep]) -> tuple[Trace
     )
 
 
-async def _failure(client: Questions, prepared: Prepared, reason: str, pc: int) -> Failure:
+async def _failure(client: Questions, prepared: Prepared, output: bytes, stated: str, pc: int) -> Failure:
     line = prepared.line_at(pc)
     if not line and prepared.coder.interface.lines and prepared.operation.by:
         # Checks without a reason share one REVERT. A trace that ends there too shows the way to it.
@@ -292,7 +314,7 @@ async def _failure(client: Questions, prepared: Prepared, reason: str, pc: int) 
             steps, is_cut = await _steps(client, prepared)
             if (lines := _traced_lines(prepared, steps)) and not is_cut and steps[-1].pc == pc:
                 line = lines[-1].line
-    return Failure(reason, line, place_text(prepared.name, prepared.source, line))
+    return prepared.failure(output, stated, line)
 
 
 async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
@@ -306,21 +328,38 @@ async def outcome_of(
     client: Questions, prepared: Prepared, outcome: Outcome, expected: ProgramRun | None
 ) -> ProgramOutcome:
     """Add the details from the receipt, which the state keeps until the transaction expires."""
-    plain = ProgramOutcome(*astuple(outcome))
+    plain = replace(ProgramOutcome(*astuple(outcome)), warnings=(prepared.warning,) if prepared.warning else ())
     lines = (await client.identifiers("transaction", outcome.id.hex())).statement.lines if outcome.height else ()
     if not lines:
         return replace(plain, events=None if outcome.ok else ())
     for run in (await client.view(ProgramReceipt, "program_receipt", lines[0].number, outcome.id)).statement.runs:
-        plain = replace(plain, gas_used=run.gas_used)
-        if run.status != "returned":
-            return replace(plain, failure=await _failure(client, prepared, outcome.rule, run.pc))
-        if outcome.ok:
-            events = () if expected is None or not run.events_hash else expected.events
-            digest = sha256(encode([(each.program, each.topics, each.data) for each in events])).digest()
-            is_confirmed = run.events_hash in (b"", digest)
-            result = prepared.result(run.output) if run.output_bytes == len(run.output) else None
-            return replace(plain, result=result, events=prepared.events(events) if is_confirmed else None)
+        plain, has_returned = replace(plain, gas_used=run.gas_used), run.status == "returned"
+        if has_returned and not outcome.ok:
+            continue
+        output, events = await _output_and_events(client, outcome, run, expected)
+        if not has_returned:
+            return replace(plain, failure=await _failure(client, prepared, output or run.output, outcome.rule, run.pc))
+        result = None if output is None else prepared.result(output)
+        shown = None if events is None else prepared.events(events)
+        return replace(plain, result=result, events=shown, is_result_omitted=output is None)
     return plain
+
+
+async def _output_and_events(
+    client: Questions, outcome: Outcome, run: RunReceipt, expected: ProgramRun | None
+) -> tuple[bytes | None, tuple[ProgramEvent, ...] | None]:
+    """Return what a receipt holds only in part or as a hash; None where neither the simulation nor an index has it."""
+    output = run.output if run.output_bytes == len(run.output) else None
+    if expected is not None and expected.output and run.events_hash == events_hash(expected.events, expected.output):
+        return expected.output, expected.events
+    candidates = [(), *([expected.events] if expected else [])]
+    events = next((each for each in candidates if events_hash(each) == run.events_hash), None)
+    if output is None or events is None:
+        with suppress(RequestFailed):
+            async with history_of(client, outcome.height) as past:
+                for line in (await past.view(ProgramRuns, "transaction_runs", outcome.id)).statement.lines[:1]:
+                    return line.run.output, line.run.events
+    return output, events
 
 
 def program_of(line: ProgramLine, names: Names) -> Program:
@@ -332,7 +371,7 @@ def program_of(line: ProgramLine, names: Names) -> Program:
 
 async def described(client: Questions, opened: OpenedProgram, caller: bytes = b"") -> Program:
     """Return a program with its functions, state and source."""
-    getters = opened.interface.getters
+    getters = opened.interface.getters[:MAX_GETTERS]
     return replace(
         program_of(opened.line, opened.coder.names),
         functions=tuple(signature_text(each) for each in opened.interface.functions if each not in getters),
@@ -362,6 +401,9 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
         differences.append("the deployed code is followed by other bytes than the constructor's arguments")
     if source not in (b"", compiled.source):
         differences.append("the published source is another one")
-    if abi and interface_of(abi) != compiled.interface:
+    if abi and interface_of(abi) not in map(interface_of, compiled.abis):
         differences.append("the published ABI has other functions, units or lines than this source")
-    return Verification(tuple(differences), arguments or {}, known_faults(compiled.source))
+    scan = scan_deployment(bytecode)
+    lacked = [f"the program needs {scan.missing.name}, which this machine lacks"] if scan.missing else []
+    warnings = *known_faults(compiled.source), *lacked, *_zeros_read(scan)
+    return Verification(tuple(differences), arguments or {}, warnings)

@@ -145,7 +145,9 @@ async def _open_finished(client: Questions, names: Names, line: ProgramLine, cal
     except RequestFailed as refusal:
         if refusal.code not in (*NO_ANSWER, "pruned", "unknown_program"):
             raise
-    known = next((each for each in map(template, TEMPLATES) if sha256(each.abi).digest() == line.abi), None)
+    known = next(
+        (each for each in map(template, TEMPLATES) for abi in each.abis if sha256(abi).digest() == line.abi), None
+    )
     return OpenedProgram(line, b"", Coder(known.interface if known else Interface(), names))
 
 

@@ -25,6 +25,10 @@ _PAGE: Final = 256
 def run_of(line: RunLine, program: bytes, coder: Coder) -> Run:
     run = line.run
     call = {"deploy": "deployment", "wake_up": "wake-up"}.get(run.kind) or coder.call_text(run.data)
+    entry = coder.interface.called(run.data) if run.program == program and run.kind == "call" else None
+    failure = run.failure and (coder.beside_arguments(entry, run.data[4:]) if entry else coder).reason(
+        run.output, run.failure
+    )
     return Run(
         f"{line.height}.{line.number}",
         line.height,
@@ -33,8 +37,9 @@ def run_of(line: RunLine, program: bytes, coder: Coder) -> Run:
         (coder.names.name_of(run.caller) or run.caller.hex()) if run.caller else "",
         call if run.program == program else f"through program {run.program.hex()}",
         run.gas_used,
-        "a later operation of its transaction failed" if run.is_undone else run.failure,
+        "a later operation of its transaction failed" if run.is_undone else failure,
         tuple(coder.event(each) for each in run.events if each.program == program),
+        coder.result(entry, run.data, run.output) if entry and not failure and not run.is_undone else None,
     )
 
 

@@ -21,17 +21,22 @@ _HINTS = {
     "out of gas": "Raise the gas limit, with --gas or gas=",
     "reverted at position": "The program gave no reason. Look for an assert without a message, an overflow, "
     "an unsigned result below zero, a division by zero or an index out of range",
+    "unknown error": "The program's ABI does not describe it. It may come from another program that this one calls",
     "storage is full": "The deployer can reserve more, with 'p2pledger program grow'",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Why a run failed: its revert reason or status, and the source line (0 if unknown) with its text in ``where``."""
+    """Why a run failed: its revert reason or status, and the source line (0 if unknown) with its text in ``where``.
+
+    ``error`` has the name and the fields of a custom error, of ``Error`` or of ``Panic``.
+    """
 
     reason: str
     line: int
     where: str
+    error: Event | None = field(default=None, compare=False)
 
     @property
     def hint(self) -> str:
@@ -52,14 +57,17 @@ class ProgramFailed(P2PLedgerError):
 class ProgramOutcome(Outcome):
     """The outcome of a deployment, whose ``made`` is the program, or of a call.
 
-    ``result`` is the function's return value. ``events`` are its program's. The receipt proves both; where it cannot
-    (a long result or events that differ from the simulation's), they are None, and ``program_runs`` has them.
+    ``result`` is the function's return value. ``events`` are its program's. Events and a result over 256 bytes
+    come from the simulation if the receipt confirms it, or else from an index. Without both, ``events`` is None, and
+    ``is_result_omitted`` is set. ``warnings`` are about the program, and do not affect ``ok``.
     """
 
     gas_used: int = field(default=0, compare=False)
     result: Any = field(default=None, compare=False)
     events: tuple[Event, ...] | None = field(default=(), compare=False)
     failure: Failure | None = field(default=None, compare=False)
+    is_result_omitted: bool = field(default=False, compare=False)
+    warnings: tuple[str, ...] = field(default=(), compare=False)
 
     def check(self) -> Self:
         """Return this outcome if the transaction succeeded, else raise ``Refused`` with the reason and the line."""
@@ -67,7 +75,7 @@ class ProgramOutcome(Outcome):
             return self
         refusal = Refused(self)
         if self.failure is not None:
-            refusal.where, refusal.hint = self.failure.where, self.failure.hint
+            refusal.where, refusal.why, refusal.hint = self.failure.where, self.failure.reason, self.failure.hint
         raise refusal
 
 
@@ -108,6 +116,7 @@ class Run:
     gas_used: int
     failure: str
     events: tuple[Event, ...]
+    result: Any = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,7 +168,7 @@ class Simulation:
 class Verification:
     """A comparison of a program with a source. ``arguments`` are those of its constructor.
 
-    ``warnings`` name known faults of the source. They do not affect ``ok``.
+    ``warnings`` name known faults of the source, and missing features that it uses. They do not affect ``ok``.
     """
 
     differences: tuple[str, ...]

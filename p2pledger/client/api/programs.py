@@ -45,7 +45,7 @@ class ProgramCalls(LedgerBase):
         """Compile a Vyper file, deploy it, and publish its source and ABI. The outcome's ``made`` is the program.
 
         ``allow`` is the most that the constructor may take, such as ``100.00 CNY@ICBC``. ``name`` is by default the
-        file's. Raises InvalidInput ``compile_error`` or ``missing_extra``.
+        file's. Raises InvalidInput ``compile_error``, ``missing_extra`` or ``missing_feature``.
         """
         compiled, names = await program_calls.compiled_of(source), await self._names_with(who, fresh=True)
         # A repeated deployment must name the same program.

@@ -8,6 +8,11 @@ The tag ``@custom:units`` in the source's first docstring gives numbers their un
     @custom:units amount, held: money; strike: price; deadline: time
 
 It applies to every parameter, struct member and event field of that name, and to the result of such a function.
+
+Vyper declares no errors. In a source with ``raw_revert``, each signature in ``method_id`` counts as one, and the tag
+``@custom:errors`` names their fields:
+
+    @custom:errors TooLow(uint256 amount); Closed()
 """
 
 from __future__ import annotations
@@ -23,10 +28,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
 from importlib import metadata
+from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.client.programs.interface import Interface
+from p2pledger.client.programs.interface import MAX_DEPTH, Interface
 from p2pledger.client.programs.values import SCALED_UNITS
 from p2pledger.engine.storage.files import read_bounded, read_input
 from p2pledger.primitives.errors import InvalidInput
@@ -43,6 +49,9 @@ SUPERSEDED: Final = ("autocallable_1",)
 TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
 _TIMEOUT_S: Final = 120
 _ASSET: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
+_METHOD_ID: Final = re.compile(r"""method_id\(\s*["']([^"'\n]+)["']""")
+_SIGNATURE: Final = re.compile(r"\s*(\w+)\((.*)\)\s*", re.DOTALL)
+_FIELD: Final = re.compile(r"(?:\((.*)\)|(\w+))((?:\[[0-9]*\])*)(?:\s+(\w+))?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +66,11 @@ class Compiled:
     @property
     def interface(self) -> Interface:
         return Interface.decode(self.abi)
+
+    @property
+    def abis(self) -> tuple[bytes, bytes]:
+        """The ABI file, and the one that release 0.3.0 made of the same source."""
+        return self.abi, _without_details(self.abi)
 
 
 def template(name: str) -> Compiled:
@@ -115,7 +129,12 @@ def compile_source(source: bytes, name: str) -> Compiled:
             if found["error"] == "ModuleNotFound":
                 why, hint = f"it imports {why}", "A program is one file. Copy the module's code into it"
             raise InvalidInput("the program does not compile", where=where, why=why, hint=hint, code="compile_error")
-        _add_units(found["abi"], found.pop("units"))
+        tags = found.pop("tags")
+        raised = _METHOD_ID.findall(source.decode()) if b"raw_revert" in source else []
+        found["abi"] += _errors([*tags.get("custom:errors", "").split(";"), *raised])
+        if "custom:unit" in tags or any("custom:units" in each for each in tags.get("methods", {}).values()):
+            raise ValueError("units are declared by @custom:units, in the source's first docstring")
+        _add_units(found["abi"], tags.get("custom:units", ""))
     except UnicodeDecodeError as error:
         where = place_text(name, source, source.count(b"\n", 0, error.start) + 1)
         why, hint = "it is not UTF-8 text", "Save it as UTF-8"
@@ -126,8 +145,11 @@ def compile_source(source: bytes, name: str) -> Compiled:
         where, why = place_text(name, source, 0), visible(str(error))[:400]
         raise InvalidInput("the program does not compile", where=where, why=why, code="compile_error") from None
     bytecode = bytes.fromhex(found.pop("bytecode"))
-    abi = _compact(found)
-    return Compiled(name, source, bytecode, abi if len(abi) <= MAX_FILE_BYTES else _compact({"abi": found["abi"]}))
+    if len(abi := _compact(found)) > MAX_FILE_BYTES:
+        abi = _without_details(abi)
+    if len(abi) > MAX_FILE_BYTES:
+        abi = _compact({"abi": parse_json(abi)["abi"]})
+    return Compiled(name, source, bytecode, abi)
 
 
 def source_line(source: bytes, line: int) -> str:
@@ -169,6 +191,40 @@ def _compact(values: dict[str, Any]) -> bytes:
     return json.dumps(values, separators=(",", ":"), sort_keys=True).encode()
 
 
+def _without_details(abi: bytes) -> bytes:
+    """Return an ABI file without errors, flags and limits."""
+    found = parse_json(
+        abi, make_object=lambda pairs: {key: one for key, one in pairs if key not in ("flags", "limits")}
+    )
+    if isinstance(found, list):
+        return abi
+    return _compact({**found, "abi": [each for each in found["abi"] if each.get("type") != "error"]})
+
+
+def _errors(texts: list[str]) -> list[dict[str, Any]]:
+    """Return the ABI entry of each text that is a signature. Of several with the same types, the first counts."""
+    found: dict[bytes, dict[str, Any]] = {}
+    for text in texts:
+        if text.count("(") < MAX_DEPTH // 2 and (signature := _SIGNATURE.fullmatch(text)):
+            with suppress(ValueError, InvalidInput):
+                entry = {"type": "error", "name": signature[1], "inputs": _fields(signature[2])}
+                found.setdefault(Interface.decode(_compact({"abi": [entry]})).errors[0].digest, entry)
+    return list(found.values())
+
+
+def _fields(text: str) -> list[dict[str, Any]]:
+    """Return the parameters of ``uint256 amount, (address to, bool)[]``."""
+    depths = accumulate((letter == "(") - (letter == ")") for letter in text)
+    cuts = [at for at, depth in enumerate(depths) if text[at] == "," and not depth]
+    found = []
+    for start, end in pairwise([-1, *cuts, len(text)] if text.strip() else ()):
+        if not (field := _FIELD.fullmatch(text[start + 1 : end].strip())):
+            raise ValueError(text)
+        members = {} if field[2] else {"components": _fields(field[1])}
+        found.append({"name": field[4] or "", "type": (field[2] or "tuple") + field[3], **members})
+    return found
+
+
 def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
     """Write the units into the ABI. Raises ValueError for a name or a unit that means nothing."""
     units: dict[str, str] = {}
@@ -176,11 +232,13 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
         names, _, unit = (each.strip() for each in group.partition(":"))
         if not unit:
             raise ValueError(f"@custom:units has groups such as 'amount, fee: money;', not {group.strip()!r}")
-        units |= {name.strip().removesuffix("_"): unit for name in names.split(",")}
+        for name in (each.strip().removesuffix("_") for each in names.split(",")):
+            if units.setdefault(name, unit) != unit:
+                raise ValueError(f"@custom:units gives {name} two units")
     getters = {
         each["name"]
         for each in abi
-        if each.get("stateMutability") in ("view", "pure") and not each["inputs"]
+        if each.get("stateMutability") in ("view", "pure") and each.get("inputs") == []
         if [one["type"] for one in each["outputs"]] == ["bytes16"]
     }
     unused = set(units)
@@ -191,6 +249,9 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
                 if unit not in (*SCALED_UNITS, *assets) and not _ASSET.fullmatch(unit):
                     why = f"{unit} is not price, rate, time, an asset, a bytes16 beside it or a public bytes16"
                     raise ValueError(f"{name} in {entry.get('name', '__init__')} has no unit: {why}")
+                if parameter.get("internalType") == "decimal" and unit not in ("price", "rate"):
+                    why = f"it can be a price or a rate, but {unit} counts in whole smallest units"
+                    raise ValueError(f"{name} in {entry.get('name', '__init__')} is a decimal: {why}")
                 parameter["unit"] = unit
                 unused.discard(name)
     if unused:
@@ -200,10 +261,10 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
 def _numbers(
     parameters: list[dict[str, Any]], owner: dict[str, Any], assets: set[str]
 ) -> Iterator[tuple[str, dict[str, Any], set[str]]]:
-    """Yield each integer with its name, and the assets that it can see. A result has the name of its function."""
+    """Yield each number with its name, and the assets that it can see. A result has the name of its function."""
     assets = assets | {each["name"].removesuffix("_") for each in parameters if each["type"] == "bytes16"}
     for each in parameters:
         if "components" in each:
             yield from _numbers(each["components"], each, assets)
-        elif "int" in each["type"]:
+        elif "int" in each["type"] and "flags" not in each:
             yield (each["name"] or owner.get("name", "")).removesuffix("_"), each, assets

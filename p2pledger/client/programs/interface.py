@@ -1,8 +1,9 @@
 """A program's interface: its functions and events, the units of their values, and the lines of its source.
 
-The file is a JSON object. ``abi`` is the standard contract ABI, whose parameters may also have a ``unit``. ``lines``
-and ``constructor_lines`` list position, line, position, line ... for the code and the creation code. A bare ABI, which
-is a list, is accepted too. Anybody can publish such a file, so all of it is validated.
+The file is a JSON object. ``abi`` is the standard contract ABI. Its parameters may also have a ``unit``, the names of
+their ``flags``, and ``limits``: the greatest length of each dynamic level, the innermost first. ``lines`` and
+``constructor_lines`` list position, line, position, line ... for the code and the creation code. A bare ABI, which is a
+list, is accepted too. Anybody can publish such a file, so all of it is validated.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import re
 from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from operator import index
 from typing import Any, Final
 
 from p2pledger import core
@@ -22,14 +24,16 @@ CONSTRUCTOR: Final = "__init__"
 _NAME: Final = re.compile(r"[A-Za-z_$][\w$]{0,127}", re.ASCII)
 _UNIT: Final = re.compile(r"[\w@]{0,128}", re.ASCII)
 _BASE_TYPES: Final = frozenset(
-    {"address", "bool", "string", "bytes", "tuple"}
+    {"address", "bool", "string", "bytes", "function"}
     | {f"bytes{size}" for size in range(1, 33)}
     | {f"{sign}int{bits}" for sign in ("", "u") for bits in range(8, 257, 8)}
 )
+_CODED_AS: Final = {"string": "bytes", "function": "bytes24"}
+"""A program's string need not be UTF-8."""
+_FIXED: Final = re.compile(r"(u?)fixed([0-9]{1,3})x([1-7]?[1-9]|[1-8]0)")
 _ARRAY: Final = re.compile(r"(.*)\[([1-9][0-9]{0,8})?\]")
-_MAX_DEPTH: Final = 8
-_MAX_DECODED_VALUES: Final = 32_768
-"""Items of nested arrays can share their bytes, so the size of the data alone does not bound the work of decoding."""
+_VYPER_PLACES: Final = 10
+MAX_DEPTH: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,25 +43,33 @@ class Parameter:
     name: str
     type: str
     """As it stands in a signature."""
+    coded_as: str
+    """The type with integers for fixed-point numbers, and bytes for strings."""
+    size: int = 32
+    """The bytes of its coding; 0 if it is dynamic."""
     unit: str = ""
     item: Parameter | None = None
     length: int = 0
     members: tuple[Parameter, ...] = ()
     is_indexed: bool = False
+    places: int = 0
+    """The decimal places of a fixed-point number."""
+    flags: tuple[str, ...] = ()
+    """The names of its bits, the lowest first."""
+    limit: int = 0
+    """The most items or bytes that the program takes, if that is known."""
 
     @property
     def is_word(self) -> bool:
         return self.item is None and not self.members and self.type not in ("string", "bytes")
 
-    def max_values(self, words: int) -> int:
-        if self.item is not None:
-            return (self.length or words) * self.item.max_values(words)
-        return sum(each.max_values(words) for each in self.members) or 1
-
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A function, an event or the constructor. ``digest`` is an event's first topic, and begins with the selector."""
+    """A function, an event, an error or the constructor.
+
+    ``digest`` begins with the selector, and is an event's first topic. An anonymous event has none.
+    """
 
     name: str
     inputs: tuple[Parameter, ...] = ()
@@ -69,6 +81,10 @@ class Entry:
     def selector(self) -> bytes:
         return self.digest[:4]
 
+    @property
+    def signature(self) -> str:
+        return f"{self.name}({','.join(each.type for each in self.inputs)})"
+
 
 @dataclass(frozen=True, slots=True)
 class Interface:
@@ -79,6 +95,7 @@ class Interface:
     events: tuple[Entry, ...] = ()
     lines: tuple[int, ...] = ()
     constructor_lines: tuple[int, ...] = ()
+    errors: tuple[Entry, ...] = ()
 
     @classmethod
     def decode(cls, file: bytes) -> Interface:
@@ -91,20 +108,26 @@ class Interface:
             return cls(
                 replace(constructors[0], digest=b"") if constructors else Entry(CONSTRUCTOR),
                 tuple(_entry(each) for kind, each in entries if kind == "function"),
-                tuple(_entry(each) for kind, each in entries if kind == "event" and not each.get("anonymous")),
+                tuple(_entry(each) for kind, each in entries if kind == "event"),
                 _lines(found.get("lines", [])),
                 _lines(found.get("constructor_lines", [])),
+                tuple(_entry(each) for kind, each in entries if kind == "error"),
             )
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise InvalidInput("the program's ABI is not valid", why=ascii(error)[:200], code="bad_abi") from None
 
-    def function(self, name: str, count: int) -> Entry:
-        """Return the function of this name; of several, the one with so many parameters."""
-        found = [each for each in self.functions if each.name == name]
+    def overloads(self, name: str) -> list[Entry]:
+        """Return the functions with this name or signature. Raises InvalidInput ``unknown_function``."""
+        found = [each for each in self.functions if name in (each.name, each.signature)]
         if not found:
-            hint = suggestion(name, [each.name for each in self.functions])
+            hint = suggestion(name, [each.signature if "(" in name else each.name for each in self.functions])
             hint = hint or "Its ABI is not published. 'p2pledger program publish' does that from the source"
             raise InvalidInput(f"the program has no function {name!r}", hint=hint, code="unknown_function")
+        return found
+
+    def function(self, name: str, count: int) -> Entry:
+        """Return the function of this name; of several, the first with so many parameters."""
+        found = self.overloads(name)
         return next((each for each in found if len(each.inputs) == count), found[-1])
 
     def called(self, data: bytes) -> Entry | None:
@@ -125,15 +148,15 @@ class Interface:
     def line_at(self, pc: int, *, in_constructor: bool = False) -> int:
         """Return the source line of a position in the code, or 0."""
         lines = self.constructor_lines if in_constructor else self.lines
-        index = bisect_right(range(0, len(lines), 2), pc, key=lines.__getitem__)
-        return lines[2 * index - 1] if index else 0
+        count = bisect_right(range(0, len(lines), 2), pc, key=lines.__getitem__)
+        return lines[2 * count - 1] if count else 0
 
 
 def encode_values(parameters: Sequence[Parameter], values: Sequence[Any]) -> bytes:
     """Return the ABI coding of values that fit their parameters."""
     from eth_abi.abi import encode  # It loads slowly.
 
-    return encode([each.type for each in parameters], values)
+    return encode([each.coded_as for each in parameters], values)
 
 
 def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ...] | None:
@@ -141,13 +164,34 @@ def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ..
     from eth_abi.abi import decode
     from eth_abi.exceptions import DecodingError
 
-    if sum(each.max_values(len(data) // 32) for each in parameters) > _MAX_DECODED_VALUES:
-        return None
     try:
-        values = decode([each.type for each in parameters], data)
+        if _end_of(parameters, data, 0) != len(data):
+            return None
+        values = decode([each.coded_as for each in parameters], data)
     except (DecodingError, ValueError, OverflowError):
         return None
     return values if encode_values(parameters, values) == data else None
+
+
+def _end_of(parameters: Sequence[Parameter], data: bytes, start: int) -> int:
+    """Return where the coding of a tuple ends. Raises ValueError unless each dynamic part follows the one before.
+
+    Parts that shared their bytes could make a decoder's work grow exponentially with their depth.
+    """
+    head, tail = start, start + sum(each.size or 32 for each in parameters)
+    for each in parameters:
+        if not each.size:
+            if start + int.from_bytes(data[head : head + 32], "big") != tail or tail >= len(data):
+                raise ValueError("a part is out of place")
+            count = each.length
+            if not each.members and not count:
+                count, tail = int.from_bytes(data[tail : tail + 32], "big"), tail + 32
+            if each.item is not None and 32 * count > len(data) - tail:
+                raise ValueError("a list is longer than the data")
+            parts = each.members if each.item is None else (each.item,) * count
+            tail = _end_of(parts, data, tail) if parts else tail + count + -count % 32
+        head += each.size or 32
+    return tail
 
 
 def _units(parameter: Parameter) -> list[str]:
@@ -158,8 +202,8 @@ def _units(parameter: Parameter) -> list[str]:
 def _entry(given: dict[str, Any]) -> Entry:
     name = _matching(_NAME, given["name"])
     inputs, outputs = (_parameters(given.get(side, []), 0) for side in ("inputs", "outputs"))
-    digest = core.keccak256(f"{name}({','.join(each.type for each in inputs)})".encode())
-    return Entry(name, inputs, outputs, given.get("stateMutability") in ("view", "pure"), digest)
+    entry = Entry(name, inputs, outputs, given.get("stateMutability") in ("view", "pure"))
+    return entry if given.get("anonymous") else replace(entry, digest=core.keccak256(entry.signature.encode()))
 
 
 def _parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...]:
@@ -173,19 +217,32 @@ def _parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...
 
 
 def _parameter(name: str, kind: str, given: dict[str, Any], depth: int) -> Parameter:
-    unit, is_indexed = _matching(_UNIT, given.get("unit", "")), given.get("indexed") is True
-    if depth > _MAX_DEPTH:
+    if depth > MAX_DEPTH:
         raise ValueError("a type is nested too deeply")
-    if array := _ARRAY.fullmatch(kind):
-        item = _parameter(name, array[1], given, depth + 1)
-        return Parameter(name, f"{item.type}[{array[2] or ''}]", unit, item, int(array[2] or 0), (), is_indexed)
+    unit, array = _matching(_UNIT, given.get("unit", "")), _ARRAY.fullmatch(kind)
+    found, limits = (
+        Parameter(name, kind, kind, unit=unit, is_indexed=given.get("indexed") is True),
+        [*given.get("limits", ())],
+    )
+    if kind in ("string", "bytes") or kind.endswith("[]"):
+        found = replace(found, size=0, limit=index(limits.pop()) if limits else 0)
+    if array:
+        item, length = _parameter(name, array[1], {**given, "limits": limits}, depth + 1), int(array[2] or 0)
+        kind, coded_as = (f"{each}[{length or ''}]" for each in (item.type, item.coded_as))
+        return replace(found, type=kind, coded_as=coded_as, size=length * item.size, item=item, length=length)
+    if kind == "tuple":
+        if not (members := _parameters(given["components"], depth + 1)):
+            raise ValueError("a struct is empty")
+        kinds, coded, sizes = zip(*((each.type, each.coded_as, each.size) for each in members), strict=True)
+        kind, coded_as = f"({','.join(kinds)})", f"({','.join(coded)})"
+        return replace(found, type=kind, coded_as=coded_as, size=sum(sizes) * all(sizes), unit="", members=members)
+    places = _VYPER_PLACES if kind == "int168" and given.get("internalType") == "decimal" else 0
+    if fixed := _FIXED.fullmatch(kind):
+        kind, places = f"{fixed[1]}int{fixed[2]}", int(fixed[3])
     if kind not in _BASE_TYPES:
-        raise ValueError(f"{kind[:40]} is not a type")
-    if kind != "tuple":
-        return Parameter(name, kind, unit, is_indexed=is_indexed)
-    if not (members := _parameters(given["components"], depth + 1)):
-        raise ValueError("a struct is empty")
-    return Parameter(name, f"({','.join(each.type for each in members)})", members=members, is_indexed=is_indexed)
+        raise ValueError(f"{found.type[:40]} is not a type")
+    flags = tuple(_matching(_NAME, each) for each in given.get("flags", ())) if kind == "uint256" else ()
+    return replace(found, coded_as=_CODED_AS.get(kind, kind), places=places, flags=flags)
 
 
 def _matching(pattern: re.Pattern[str], text: str) -> str:

@@ -7,6 +7,8 @@
     integer with unit price        99.5                                    a Decimal; the program counts 10^-18
     integer with unit rate         80%                                     a Rate, which is the Decimal 0.8
     integer with unit time         2027-03-02, a time, or 30d from now     a datetime; the program counts seconds
+    decimal                        5.25                                    a Decimal; the program counts 10^-10
+    flag                           BUY|SELL                                Flags, which is an int
     array, struct                  a list or dict; or a,b and a,1;b,2      a list, a dict
 
 A unit that names an asset is a ``bytes16`` beside the amount, else a getter of the program, else the asset itself.
@@ -20,9 +22,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from operator import length_hint
 from typing import Any, Final, TypeAlias
 
+from p2pledger import core
 from p2pledger.client.programs.interface import Entry, Interface, Parameter, decode_values, encode_values
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import ADDRESS_BYTES, Allowance, address_of
 from p2pledger.primitives.names import asset_id, asset_text, suggestion
@@ -33,8 +38,8 @@ from p2pledger.primitives.schema.forms import Account, Switch
 from p2pledger.primitives.text.amounts import units_of
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.display import visible
-from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.primitives.text.typed_text import plain_number
+from p2pledger.primitives.text.parsers import parse_json, unique_names
+from p2pledger.primitives.text.typed_text import narrow, plain_number
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 SCALED_UNITS: Final = ("price", "rate", "time")
@@ -48,6 +53,23 @@ _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 _TODAY: Final = re.compile(r"today(?:\+([0-9]{1,5}))?")
 _MAX_TIME: Final = 253_402_300_799
 """The end of the year 9999."""
+_GROUPED: Final = re.compile(r"(?<![\w.])[0-9]{1,3},(0[0-9]{2}(?![0-9])|[0-9]{3}\.[0-9])")
+"""In a list of numbers, a comma that more likely separates thousands."""
+_ERROR: Final = Entry("Error", (Parameter("reason", "string", "bytes", 0),), digest=bytes.fromhex("08c379a0"))
+_PANIC: Final = Entry("Panic", (Parameter("code", "uint256", "uint256"),), digest=bytes.fromhex("4e487b71"))
+_PANICS: Final = {
+    0x00: "a fault in code that the compiler has added",
+    0x01: "an assertion has failed",
+    0x11: "arithmetic overflow or underflow",
+    0x12: "division by zero",
+    0x21: "the value is not in the enumeration",
+    0x22: "a byte array in storage is malformed",
+    0x31: "pop from an empty array",
+    0x32: "index out of range",
+    0x41: "too much memory",
+    0x51: "call of a function variable that is not set",
+}
+"""Solidity's codes."""
 
 
 class Amount(Decimal):
@@ -60,9 +82,15 @@ class Rate(Decimal):
     """A Decimal that is shown in per cent."""
 
 
+class Flags(int):
+    """A value of a Vyper flag, with the names of the members that are set."""
+
+    names: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event of a program. One that its ABI does not describe has no ``name``, and its topics and data as fields."""
+    """An event or an error. An event that the ABI lacks has no ``name``, and its topics and data as fields."""
 
     name: str
     fields: Mapping[str, Any]
@@ -91,6 +119,24 @@ class Coder:
             error.where = ", ".join(filter(None, (signature_text(entry), error.where)))
             raise
 
+    def call(
+        self, function: str, arguments: Any, arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given
+    ) -> tuple[Entry, bytes]:
+        """Return the one function of this name or signature that the arguments fit, and the data of the call."""
+        fitting, errors = [], list[tuple[bool, int, int, InvalidInput]]()
+        for entry in self.interface.overloads(function):
+            try:
+                fitting.append((entry, self.encode(entry, arrange(entry, arguments))))
+            except InvalidInput as error:
+                distance = abs(len(entry.inputs) - length_hint(arguments))
+                errors.append((error.code == "unknown_field", distance, len(errors), error))
+        if not fitting:
+            raise min(errors)[-1]
+        if len(signatures := sorted({entry.signature for entry, _ in fitting})) > 1:
+            hint = f"Name one: {' or '.join(signatures)}"
+            raise InvalidInput(f"the arguments fit several functions {function}", hint=hint, code="ambiguous")
+        return fitting[0]
+
     def arguments(self, entry: Entry, data: bytes) -> dict[str, Any] | None:
         """Return the arguments in the data after the selector; None if it does not fit the ABI."""
         values = decode_values(entry.inputs, data)
@@ -111,18 +157,45 @@ class Coder:
         return f"0x{data.hex()}" if entry is None or arguments is None else call_text(entry.name, arguments)
 
     def event(self, event: ProgramEvent) -> Event:
-        for entry in (each for each in self.interface.events if (each.digest,) == event.topics[:1]):
+        found = []
+        for entry in (each for each in self.interface.events if not each.digest or (each.digest,) == event.topics[:1]):
             # The topic of a long value is its hash.
             inputs = [
-                Parameter(each.name, "bytes32", is_indexed=True) if each.is_indexed and not each.is_word else each
+                Parameter(each.name, "bytes32", "bytes32", is_indexed=True)
+                if each.is_indexed and not each.is_word
+                else each
                 for each in entry.inputs
             ]
-            topics = decode_values([each for each in inputs if each.is_indexed], b"".join(event.topics[1:]))
+            indexed = b"".join(event.topics[bool(entry.digest) :])
+            topics = decode_values([each for each in inputs if each.is_indexed], indexed)
             data = decode_values([each for each in inputs if not each.is_indexed], event.data)
             if topics is not None and data is not None:
                 sources = iter(data), iter(topics)
-                return Event(entry.name, self._shown_record(inputs, [next(sources[one.is_indexed]) for one in inputs]))
-        return Event("", {"topics": list(event.topics), "data": event.data})
+                fields = self._shown_record(inputs, [next(sources[one.is_indexed]) for one in inputs])
+                if entry.digest:
+                    return Event(entry.name, fields)
+                found.append(Event(entry.name, fields))
+        # Only its form identifies an anonymous event.
+        return found[0] if len(found) == 1 else Event("", {"topics": list(event.topics), "data": event.data})
+
+    def error(self, output: bytes) -> Event | None:
+        """Return the error in the output of a run that has reverted: Error, Panic, or one of the ABI."""
+        for entry in (each for each in (_ERROR, _PANIC, *self.interface.errors) if each.selector == output[:4]):
+            if (fields := self.arguments(entry, output[4:])) is not None:
+                return Event(entry.name, fields)
+        return None
+
+    def reason(self, output: bytes, stated: str) -> str:
+        """Describe a failure by its output. ``stated`` is the ledger's short description."""
+        error = self.error(output)
+        if output[:4] == _ERROR.selector:
+            text = error and error.fields.get("reason")
+            return visible(text) if text and isinstance(text, str) else stated
+        if error is None:
+            return f"unknown error 0x{output[:100].hex()}{'...' * (len(output) > 100)}" if output else stated
+        if output[:4] == _PANIC.selector and (code := error.fields.get("code")) is not None:
+            return f"panic {code:#04x}: {_PANICS.get(code, 'unknown code')}"
+        return str(error)
 
     def beside_arguments(self, entry: Entry, data: bytes) -> Coder:
         """Return a coder that also knows the assets among these arguments."""
@@ -166,27 +239,26 @@ class Coder:
             raise InvalidInput(what, where=parameter.name, why=visible(str(error))[:200], code="bad_field") from None
 
     def _value(self, parameter: Parameter, given: Any) -> Any:
-        kind = parameter.type
+        kind = parameter.coded_as
         if parameter.item is not None:
-            items = _parts(given, "," if parameter.item.item is None and not parameter.item.members else ";")
-            if not isinstance(items, list | tuple) or parameter.length not in (0, len(items)):
-                raise ValueError(f"it is a list of {parameter.length or 'any number of'} items")
-            return [self._value(parameter.item, each) for each in items]
+            return [self._value(parameter.item, each) for each in _items(parameter, parameter.item, given)]
         if parameter.members:
             return self._record(parameter.members, _parts(given, ","))
         if kind == "bool":
             return field_value(Switch(parameter.name), given, self.names)
+        if parameter.flags:
+            return _bits(parameter.flags, given)
         if "int" in kind:
-            number, bits = self._number(parameter.unit, given), int(kind.partition("int")[2])
+            number, bits = self._number(parameter, given), int(kind.partition("int")[2])
             if not (0 <= number < 2**bits if kind[0] == "u" else -(2 ** (bits - 1)) <= number < 2 ** (bits - 1)):
-                raise ValueError(f"it is out of the range of {kind}")
+                raise ValueError(f"it is out of the range of {_type_name(parameter)}")
             return number
-        if kind == "string":
+        if parameter.type == "string":
             if not isinstance(given, str):
                 raise ValueError("it is a text")
-            return given.encode().decode()  # It refuses surrogates.
-        if isinstance(given, str) and given.startswith("0x"):
-            given = bytes.fromhex(given[2:])
+            given = given.encode()  # It refuses surrogates.
+        elif isinstance(given, str) and given.startswith("0x"):
+            given = _checked_address(given[2:]) if kind == "address" else bytes.fromhex(given[2:])
         elif isinstance(given, str) and kind == "address":
             given = address_of(field_value(Account(parameter.name), given, self.names))
         elif isinstance(given, str) and kind == "bytes16":
@@ -194,9 +266,14 @@ class Coder:
         size = ADDRESS_BYTES if kind == "address" else int(kind[5:] or 0)
         if not isinstance(given, bytes) or size not in (0, len(given)):
             raise ValueError(f"it is {size or 'any number of'} bytes, written as 0x and hexadecimal digits")
+        if 0 < parameter.limit < len(given):
+            raise ValueError(f"it has {len(given):,} bytes, and the program takes at most {parameter.limit:,}")
         return given
 
-    def _number(self, unit: str, given: Any) -> int:
+    def _number(self, parameter: Parameter, given: Any) -> int:
+        unit = parameter.unit
+        if parameter.places and unit not in ("", "price", "rate"):
+            raise ValueError(f"a decimal cannot have the unit {unit}")
         if unit == "time" and isinstance(given, date | str):
             return self._time(given if isinstance(given, str) else given.isoformat())
         if isinstance(given, bool) or not isinstance(given, int | str | Decimal):
@@ -207,19 +284,28 @@ class Coder:
         if unit == "rate" and not isinstance(given, Decimal):
             if not text.endswith("%"):
                 raise ValueError("a rate ends in %")
-            return _scaled(text[:-1], _ONE_DIGITS - 2)
+            return _scaled(text[:-1], _places(parameter), shift=2)
         if unit in ("", *SCALED_UNITS):
-            return _scaled(text, _ONE_DIGITS if unit in ("price", "rate") else 0)
+            return _scaled(text, _places(parameter))
         asset = self._asset(unit)
         if asset not in self.names.decimals:
             raise InvalidInput(f"the amount is of {unit}, which names no known asset", code="unknown_asset")
-        return units_of(text.removesuffix(f" {asset_text(asset)}"), self.names.decimals[asset], asset_text(asset))
+        name, decimals = asset_text(asset), self.names.decimals[asset]
+        if isinstance(given, Amount) and given.asset not in ("", name):
+            raise ValueError(f"it is an amount of {given.asset}, not of {name}")
+        text = narrow(text.removesuffix(f" {name}"))
+        with suppress(ValueError):  # Unlike a holding, a program's amount may exceed 64 bits, or be negative.
+            if abs(units := _scaled(text, decimals)) > U64_MAX:
+                return units
+        return units_of(text.removeprefix("-"), decimals, name) * (-1 if text.startswith("-") else 1)
 
     def _time(self, text: str) -> int:
         if span := _SPAN.fullmatch(text):
             return self.now_ms // 1_000 + int(span[1]) * _SECONDS[span[2]]
         if today := _TODAY.fullmatch(text):
             return (self.now_ms // DAY_MS + int(today[1] or 0)) * _SECONDS["d"]
+        if text == "0":  # No time, as it is shown.
+            return 0
         if text.isdecimal():
             raise ValueError("write a date, a time with its offset, today+30, or a duration such as 8h")
         if ":" in text:
@@ -249,13 +335,20 @@ class Coder:
             return (self.names.name_of(found[0]) if len(found) == 1 else "") or f"0x{address.hex()}"
         if parameter.type == "bytes16" and value in self.names.decimals:
             return asset_text(value)
+        if parameter.type == "string":
+            with suppress(UnicodeDecodeError):
+                return value.decode()
+        if parameter.flags and not value >> len(parameter.flags):
+            flags = Flags(value)
+            flags.names = tuple(name for bit, name in enumerate(parameter.flags) if value >> bit & 1)
+            return flags
+        if type(value) is int and (places := _places(parameter)):
+            text = f"{Decimal(f'{value}e-{places}'):f}".rstrip("0").rstrip(".")
+            return Rate(text) if unit == "rate" else Decimal(text)
         if type(value) is not int or not unit:
             return value
         if unit == "time":
             return datetime.fromtimestamp(value, UTC) if 0 < value <= _MAX_TIME else value
-        if unit in SCALED_UNITS:
-            text = f"{Decimal(f'{value}e-{_ONE_DIGITS}'):f}".rstrip("0").rstrip(".")
-            return Rate(text) if unit == "rate" else Decimal(text)
         return amount_of(value, self._asset(unit), self.names)
 
 
@@ -287,20 +380,60 @@ def allowances_of(given: str | Sequence[str], names: Names) -> tuple[Allowance, 
     return tuple(found)
 
 
+def _items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
+    is_flat = item.item is None and not item.members
+    is_text = isinstance(given, str) and not given.lstrip().startswith("[")
+    if is_flat and is_text and "int" in item.coded_as and not array.length and _GROUPED.search(given):
+        raise ValueError("a comma may separate thousands or items; put a space after each comma between items")
+    items = _parts(given, "," if is_flat else ";")
+    if not isinstance(items, list | tuple) or array.length not in (0, len(items)):
+        raise ValueError(f"it is a list of {array.length or 'any number of'} items")
+    if 0 < array.limit < len(items):
+        raise ValueError(f"it has {len(items):,} items, and the program takes at most {array.limit:,}")
+    return items
+
+
 def _parts(given: Any, separator: str) -> Any:
     if not isinstance(given, str):
         return given
     if given.lstrip().startswith(("[", "{")):
-        return parse_json(given)
+        return parse_json(given, make_object=unique_names, decimal=str)
     parts = split(given, separator) if given.strip() else []
     return parts if separator == ";" else [unquoted(each) for each in parts]
 
 
-def _scaled(text: str, digits: int) -> int:
+def _places(parameter: Parameter) -> int:
+    return parameter.places or (_ONE_DIGITS if parameter.unit in ("price", "rate") else 0)
+
+
+def _scaled(text: str, places: int, shift: int = 0) -> int:
+    """Return a number times 10^(places - shift), which must be whole."""
     whole, _, fraction = plain_number(text).partition(".")
-    if len(fraction := fraction.rstrip("0")) > digits:
-        raise ValueError(f"it has more than {digits} decimals" if digits else "the program declares no unit for it")
-    return int(whole + fraction.ljust(digits, "0"))
+    number, rest = divmod(int(whole + fraction) * 10**places, 10 ** (len(fraction) + shift))
+    if rest:
+        most = max(places - shift, 0)
+        raise ValueError(f"it has more than {most} decimals" if places else "the program declares no unit for it")
+    return int(number)
+
+
+def _bits(flags: tuple[str, ...], given: Any) -> int:
+    """Return the value of a flag from its number or the names of its members."""
+    if isinstance(given, str):
+        given = int(given) if given.isdecimal() else [each.strip() for each in given.split("|") if given]
+    if isinstance(given, list | tuple | Set) and all(each in flags for each in given):
+        return sum(1 << bit for bit, name in enumerate(flags) if name in given)
+    if isinstance(given, bool) or not isinstance(given, int) or given >> len(flags):
+        raise ValueError(f"it is any of {', '.join(flags)}, joined by |")
+    return int(given)
+
+
+def _checked_address(digits: str) -> bytes:
+    """An address in mixed case carries a checksum (EIP-55)."""
+    digest = core.keccak256(digits.lower().encode()).hex()
+    checked = "".join(each.upper() if at >= "8" else each for each, at in zip(digits.lower(), digest, strict=False))
+    if len(digits) == 2 * ADDRESS_BYTES and digits not in (digits.lower(), digits.upper(), checked):
+        raise ValueError("its capitals do not match its checksum, so a digit is probably wrong")
+    return bytes.fromhex(digits)
 
 
 def value_text(value: Any) -> str:
@@ -314,6 +447,8 @@ def value_text(value: Any) -> str:
             return f"[{', '.join(map(value_text, value))}]"
         case str() if not re.fullmatch(r"[\w@.-]+( [\w@.-]+)*", value):
             return '"' + visible(value.replace("\\", "\\\\").replace('"', '\\"')) + '"'
+        case Flags() if value:
+            return "|".join(value.names)
         case bool():
             return str(value).lower()
         case _:
@@ -337,7 +472,7 @@ def plain_value(value: Any) -> Any:
         case list() | tuple():
             return list(map(plain_value, value))
         case _:
-            return str(value) if type(value) is int else value
+            return str(value) if type(value) in (int, Flags) else value
 
 
 def call_text(name: str, arguments: Mapping[str, Any]) -> str:
@@ -352,6 +487,12 @@ def type_text(parameter: Parameter) -> str:
         return f"({', '.join(f'{each.name}: {type_text(each)}' for each in parameter.members)})"
     if parameter.unit:
         return parameter.unit if parameter.unit in SCALED_UNITS else f"amount of {parameter.unit}"
+    return "|".join(parameter.flags) or _type_name(parameter)
+
+
+def _type_name(parameter: Parameter) -> str:
+    if parameter.places and parameter.type == "int168":
+        return "decimal"
     return {"address": "party", "bytes16": "asset"}.get(parameter.type, parameter.type)
 
 

@@ -9,6 +9,7 @@ import json
 import resource
 import sys
 import warnings
+from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
 from importlib import import_module
@@ -26,6 +27,7 @@ def compiled(source: str) -> dict[str, Any]:
     vyper, inputs = import_module("vyper"), import_module("vyper.compiler.input_bundle")
     settings = import_module("vyper.compiler.settings").Settings(evm_version="cancun")
     _separate_uses_of_arguments()
+    _describe_flags_and_limits()
     no_files = inputs.JSONInputBundle({}, [PurePath(".")])
     try:
         found = vyper.compile_code(
@@ -39,7 +41,7 @@ def compiled(source: str) -> dict[str, Any]:
     return {
         "bytecode": found["bytecode"].removeprefix("0x"),
         "abi": found["abi"],
-        "units": found["devdoc"].get("custom:units", ""),
+        "tags": found["devdoc"],
         "constructor_lines": _lines(found["bytecode"], found["source_map"], source),
         "lines": _lines(found["bytecode_runtime"], found["source_map_runtime"], source),
     }
@@ -53,6 +55,19 @@ def _separate_uses_of_arguments() -> None:
     record = import_module("vyper.codegen.context").VariableRecord
     shared = record.as_ir_node
     record.as_ir_node = lambda variable: copy(shared(variable))
+
+
+def _describe_flags_and_limits() -> None:
+    """The standard ABI has neither the members of a flag nor the greatest length of a dynamic value."""
+    types = import_module("vyper.semantics.types")
+
+    def extend(kind: Any, more: Callable[[Any, dict[str, Any]], dict[str, Any]]) -> None:
+        standard = kind.to_abi_arg
+        kind.to_abi_arg = lambda self, name="": (found := standard(self, name)) | more(self, found)
+
+    extend(types.FlagT, lambda flag, _: {"flags": list(flag._flag_members)})
+    for kind in (types.BytesT, types.StringT, types.DArrayT):
+        extend(kind, lambda dynamic, found: {"limits": [*found.get("limits", ()), dynamic.length]})
 
 
 def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:

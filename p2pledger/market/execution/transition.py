@@ -424,7 +424,7 @@ def _execute_one(
         books.told += runs
         if fee:
             books.put_native(transaction.fee_payer, money - fee)
-    row = ReplayRow(place.height, int(reason), at, rule, tuple(map(stored, runs)) if runs else ())
+    row = ReplayRow(place.height, int(reason), at, rule, tuple([stored(each, place) for each in runs]) if runs else ())
     books.write(Table.REPLAY, remembered, row.encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule
 

@@ -461,10 +461,15 @@ static int write_receipt(struct run *run, const struct p2l_evm_end *end, uint64_
 {
     static const char RETURNED[] = "\xa8returned";
     struct p2l_buffer *row = &run->row;
+    const int hashes_output =
+        end->output.size > PROGRAM_MAX_STORED_OUTPUT && run->dealings->rules_version >= GATE_RECEIPTS_PROVE_RESULTS;
+    const int has_hash = run->events.count > 0 || hashes_output;
     uint8_t hash[32] = {0};
     row->size = 0;
     put_list(run, row, &run->events);
-    if (run->events.count > 0 && !run->lacks_memory)
+    if (hashes_output)
+        put(run, row, end->output.data, end->output.size);
+    if (has_hash && !run->lacks_memory)
         p2l_sha256_many(&(struct p2l_span){row->bytes, row->size}, 1, hash);
     row->size = 0;
     put_array(run, row, 6);
@@ -479,7 +484,7 @@ static int write_receipt(struct run *run, const struct p2l_evm_end *end, uint64_
     put_bytes(run, row, end->output.data,
               end->output.size < PROGRAM_MAX_STORED_OUTPUT ? end->output.size : PROGRAM_MAX_STORED_OUTPUT);
     put_uint(run, row, end->output.size);
-    put_bytes(run, row, hash, run->events.count > 0 ? sizeof hash : 0);
+    put_bytes(run, row, hash, has_hash ? sizeof hash : 0);
     return !run->lacks_memory && p2l_journal_put(&run->dealings->journal, REPLAY, run->replay_key, row->bytes, row->size);
 }
 

@@ -28,6 +28,7 @@ RISKS: Final = {
     Gate.FAULTS_END_NO_CONTRACT: "A bug in a node can dissolve a contract, or silently stop its margin calls.",
     Gate.ONLY_LIVE_PROGRAMS_COUNT: "Regulators cannot freeze an amount of a party that has deployed 256 programs.",
     Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
+    Gate.PROGRAM_NEEDS_ARE_CHECKED: "A program can take money although it needs a missing feature to pay it out.",
 }
 """What a network risks without a gate, the gravest first."""
 

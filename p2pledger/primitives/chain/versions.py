@@ -129,6 +129,9 @@ class Gate(Enum):
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
     FAULTS_END_NO_CONTRACT = 6, "A bug parks a contract's task, instead of dissolving it or skipping its margin calls."
     FINAL_PRICES = 6, "A program can read the last prices of a security before a merger or a spin-off."
+    PROGRAM_NEEDS_ARE_CHECKED = 6, "A program that needs an instruction or a function which is missing is not deployed."
+    RECEIPTS_PROVE_RESULTS = 6, "The receipt of a program's run also commits to a result of more than 256 bytes."
+    NEUTRAL_CONTRACT_TERMS = 6, "A contract term that does not apply is accepted with a neutral value, such as 0."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

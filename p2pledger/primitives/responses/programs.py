@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from hashlib import sha256
+
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 
 
@@ -91,6 +94,12 @@ class ProgramEvent:
     data: bytes
 
 
+def events_hash(events: tuple[ProgramEvent, ...], output: bytes = b"") -> bytes:
+    """Return the SHA-256 of the array of [program, topics, data] and then the output; nothing if both are empty."""
+    encoded = encode([(each.program, each.topics, each.data) for each in events])
+    return sha256(encoded + output).digest() if events or output else b""
+
+
 @dataclass(frozen=True, slots=True)
 class ProgramRun:
     """One run of a program. ``kind`` is deploy, call, wake_up or read. The ledger's own wake-ups have no ``caller``.
@@ -142,7 +151,7 @@ class ProgramRuns:
 class RunReceipt:
     """A run in the state's record of its transaction. ``output`` has the first 256 of ``output_bytes``.
 
-    ``events_hash`` commits to its events, and is empty if there are none.
+    ``events_hash`` commits to its events, and from rules version 6 on to a longer output. It is empty without both.
     """
 
     status: str

@@ -43,7 +43,10 @@ class ProgramDetail:
 
 @dataclass(frozen=True, slots=True)
 class CallLine:
-    """A run. ``kind`` is deploy, call or wake_up. ``line`` is the source line of a failure, or 0 if it is not known."""
+    """A run. ``kind`` is deploy, call or wake_up. ``line`` is the source line of a failure, or 0 if it is not known.
+
+    ``result`` is empty if the function returns nothing.
+    """
 
     run: str
     height: int
@@ -56,6 +59,7 @@ class CallLine:
     failure: str
     line: int
     events: tuple[str, ...]
+    result: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +73,8 @@ def program(look: Look, program: Account) -> ProgramDetail:
     line: ProgramLine = look.view("program", program)
     active = _last_active(look, line)
     coder, state = _coder(active, program), []
-    getters = coder.interface.getters
-    for getter in takewhile(lambda _: not look.is_late, getters[:MAX_GETTERS]):
+    getters = coder.interface.getters[:MAX_GETTERS]
+    for getter in takewhile(lambda _: not look.is_late, getters):
         if (run := _got(active, program, getter)) is not None:
             state.append(GetterLine(getter.name, value_text(coder.result(getter, run.data, run.output))))
     functions = tuple(signature_text(each) for each in coder.interface.functions if each not in getters)
@@ -98,7 +102,8 @@ def program_calls(
         line = coder.interface.line_at(run.pc, in_constructor=run.kind == "deploy") if run.failure else 0
         place = told.id, each.height, each.time_ms, each.transaction
         ending = run.gas_used, told.failure, line, tuple(map(str, told.events))
-        lines.append(CallLine(*place, run.kind, run.caller, told.call, *ending))
+        result = "" if told.result is None else value_text(told.result)
+        lines.append(CallLine(*place, run.kind, run.caller, told.call, *ending, result))
     return ProgramCalls(tuple(lines), page.next.hex())
 
 

@@ -18,6 +18,6 @@ def test_a_shipped_template_is_what_its_source_compiles_to(name):
 
 
 if __name__ == "__main__":
-    for each in map(recompiled, TEMPLATES):
+    for each in map(recompiled, (*TEMPLATES, *SUPERSEDED)):
         shipped = {"bytecode": each.bytecode.hex(), **json.loads(each.abi)}
         (TEMPLATE_FOLDER / f"{each.name}.json").write_text(json.dumps(shipped, separators=(",", ":")) + "\n")

@@ -7,10 +7,11 @@ from decimal import Decimal
 import pytest
 
 from p2pledger.client.programs.interface import Interface
-from p2pledger.client.programs.values import Coder, value_text
+from p2pledger.client.programs.values import Coder, amount_of, value_text
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.programs import ProgramEvent
 
 CNY, BOND = asset_id("CNY@ICBC"), asset_id("CND100000017@CSDC")
 NAMES = Names({name: account_named(name) for name in ("ann", "Smith, Jones")}, {CNY: 2, BOND: 0})
@@ -44,6 +45,21 @@ def of(kind, unit="", name="x", **more):
         (of("bytes16"), "CNY@ICBC", int.from_bytes(CNY, "big") << 128, "CNY@ICBC"),
         (of("bool"), "yes", 1, "true"),
         (of("uint8"), "255", 255, "255"),
+        (of("int256", "money"), "-1.50", 2**256 - 150, "-1.50 CNY@ICBC"),
+        (of("uint256", "money"), "1,000,000,000,000,000,000.00 CNY@ICBC", 10**20, None),
+        (of("uint256", "time"), "0", 0, None),
+        (of("int168", internalType="decimal"), "5.25", 525 * 10**8, None),
+        (of("int168", internalType="decimal"), 5, 5 * 10**10, None),
+        (of("int168", "price", internalType="decimal"), "99.5", 995 * 10**9, None),
+        (of("int168", "rate", internalType="decimal"), "2.5%", 25 * 10**7, None),
+        (of("int168"), "5", 5, None),
+        (of("fixed168x10"), "-0.1", 2**256 - 10**9, None),
+        (of("ufixed8x1"), "25.5", 255, None),
+        (of("function"), "0x" + "01" * 24, int("01" * 24, 16) << 64, None),
+        (of("uint256", flags=["A", "B", "C"]), {"C", "A"}, 5, "A|C"),
+        (of("uint256", flags=["A"]), "", 0, "0"),
+        (of("uint8" + "[1]" * 12), "[" * 12 + "7" + "]" * 12, 7, None),
+        (of("uint256[1]", "money"), "[1.10]", 110, "[1.10 CNY@ICBC]"),
     ],
 )
 def test_a_value_is_coded_and_shown(parameter, given, word, shown):
@@ -82,6 +98,15 @@ def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
         (of("bytes16"), "CNY@CMBC", "no asset"),
         (of("bytes32"), "0x00", "32 bytes"),
         (of("uint256[2]"), [1], "2 items"),
+        (of("uint256[]"), "5,1,000", "may separate thousands"),
+        (of("uint256[]", "money"), "1,250.00", "may separate thousands"),
+        (of("uint256", "money"), "-1", "out of the range"),
+        (of("uint256", "money"), amount_of(5, BOND, NAMES), "an amount of CND100000017@CSDC"),
+        (of("int8"), -129, "out of the range"),
+        (of("int168", internalType="decimal"), 10**41, "out of the range of decimal"),
+        (of("int168", "money", internalType="decimal"), "1", "cannot have the unit money"),
+        (of("address"), "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAec", "checksum"),
+        (of("tuple", components=[of("bool")]), '{"x": true, "x": false}', "appears twice"),
         (of("string"), "\ud800", "not a valid string"),
     ],
 )
@@ -103,6 +128,9 @@ def test_a_wrong_value_is_refused_by_name(parameter, given, words):
         [{"name": "f", "inputs": [of("uint256[0]")]}],
         [{"name": "f", "inputs": [of("tuple", components=[])]}],
         [{"name": "f", "inputs": [of("bool"), of("bool")]}],
+        [{"name": "f", "inputs": [of("string", limits=["8"])]}],
+        [{"name": "f", "inputs": [of("uint256", flags=["\n"])]}],
+        [{"name": "f", "inputs": [of("fixed7x1")]}],
         {"abi": [], "lines": [1, "2"]},
     ],
 )
@@ -117,6 +145,23 @@ def test_data_that_is_not_exactly_the_arguments_stays_hexadecimal():
         assert coder.call_text(data) == f"0x{data.hex()}"
     coder, entry = function(of("uint256[][][][]"))
     assert coder.arguments(entry, (32).to_bytes(32, "big") * 512) is None
+
+
+def test_overloads_are_never_guessed():
+    abi = [{"name": "f", "inputs": [of(kind)]} for kind in ("uint8", "uint256", "address")]
+    coder = Coder(Interface.decode(json.dumps(abi).encode()), NAMES)
+    chosen = [coder.call(*each)[0].signature for each in (("f", ["ann"]), ("f", [256]), ("f(uint8)", [1]))]
+    assert chosen == ["f(address)", "f(uint256)", "f(uint8)"]
+    with pytest.raises(InvalidInput, match=r"Name one: f\(uint256\) or f\(uint8\)"):
+        coder.call("f", [1])
+
+
+def test_an_anonymous_event_is_named_if_only_one_fits():
+    fields = [of("uint8", indexed=True), of("bool", name="y")]
+    abi = [{"type": "event", "name": name, "inputs": fields, "anonymous": True} for name in "AB"]
+    event = ProgramEvent(b"", ((7).to_bytes(32, "big"),), bytes(32))
+    one, both = (Coder(Interface.decode(json.dumps(each).encode()), NAMES).event(event) for each in (abi[:1], abi))
+    assert (str(one), both.name) == ("A(x=7, y=false)", "")
 
 
 def test_a_programs_text_cannot_pass_for_other_values():

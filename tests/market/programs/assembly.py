@@ -3,12 +3,11 @@
 from itertools import count
 
 from p2pledger import core
-from p2pledger._reference.evm.instructions import INSTRUCTIONS
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, address_of
 from tests.market.market_world import account
 
 SYSTEM = 0x10000
-_OPCODES = {each[0]: code for code, each in enumerate(INSTRUCTIONS)}
+_OPCODES = core.opcodes()
 _LABELS = count()
 
 

@@ -7,14 +7,14 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.programs import host
-from p2pledger.market.features.programs.receipts import events_hash
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import Allowance, GrowProgram, PublishProgramFile, SweepProgram
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, ProgramReceipt
+from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, ProgramReceipt, events_hash
 from tests.market.authority import by_authority
-from tests.market.market_world import BOND, CASH, account
+from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.programs import assembly as asm
 from tests.market.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, take, word
 from tests.market.programs.reading import ask, held, runs_of, slot, tasks_of
@@ -225,3 +225,16 @@ def test_a_finished_program_frees_its_rows_and_leaves_its_units_to_the_heir(worl
     world.do(SweepProgram(BOB, program, CASH), "bob")
     assert world.free("bob", CASH) == 51_000
     deploy(world, PURSE, slots=262_144)
+
+
+@pytest.mark.parametrize("rules_version", [5, 6])
+@pytest.mark.parametrize("size", [256, 257, 16_384])
+@pytest.mark.parametrize("log", ["", "1 0 LOG0"])
+def test_a_receipt_commits_to_a_long_output_from_version_6_on(rules_version, size, log):
+    world = founded(rules_version=rules_version)
+    program = deploy(world, functions(go=f"7 {size - 1} MSTORE8 {log} {size} 0 RETURN"))
+    receipt, [run] = receipt_of(world, call(program, "go"))
+    events = encode([(program, (), b"\0")] if log else [])
+    hashed = bytes(size - 1) + b"\7" if size > 256 and rules_version == 6 else b""
+    assert receipt.runs[0].events_hash == (sha256(events + hashed).digest() if log or hashed else b"")
+    assert len(run.output) == size

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from hashlib import sha256
 from typing import Final
 
+from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import StoredRun
 from p2pledger.market.features.programs.running import RETURNED, Run
-from p2pledger.primitives.codec import encode
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.responses.programs import ProgramEvent
+from p2pledger.primitives.responses.programs import events_hash
 
 MAX_STORED_OUTPUT: Final = 256
 
@@ -23,12 +23,9 @@ def runs_in(told: Iterable[object], *, has_failed: bool) -> list[Run]:
     return runs
 
 
-def stored(told: Run) -> StoredRun:
+def stored(told: Run, place: BlockContext) -> StoredRun:
     """Return the fields of a ``RunReceipt``."""
-    run = told.report
-    return run.status, run.gas_used, run.pc, run.output[:MAX_STORED_OUTPUT], len(run.output), events_hash(run.events)
-
-
-def events_hash(events: tuple[ProgramEvent, ...]) -> bytes:
-    """Return the SHA-256 of the array of [program, topics, data], or nothing if there are no events."""
-    return sha256(encode([(each.program, each.topics, each.data) for each in events])).digest() if events else b""
+    run, output = told.report, told.report.output
+    is_hashed = len(output) > MAX_STORED_OUTPUT and place.has(Gate.RECEIPTS_PROVE_RESULTS)
+    digest = events_hash(run.events, output if is_hashed else b"")
+    return run.status, run.gas_used, run.pc, output[:MAX_STORED_OUTPUT], len(output), digest

@@ -72,7 +72,8 @@ class DeployProgramRule:
     who may     an operator, depository, venue, issuer, bank or broker
     signed by   by
     needs       an unused salt; a printable name; room in the party's quota and among its accounts; a constructor that
-                returns 1 to 24,576 bytes of code; from rules version 6 on, no seizure of the party's later credits
+                returns 1 to 24,576 bytes of code; from rules version 6 on, code that needs nothing which the machine
+                lacks, and no seizure of the party's later credits
     changes     the program, its account, and whatever the constructor does
     refuses     not_permitted, bad_program, identifier_used, program_limit, order_stops, program_reverted, out_of_gas,
                 program_fault

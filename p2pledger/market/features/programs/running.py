@@ -7,8 +7,9 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError
+from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError, selectors_of
 from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot, file_key, require_program
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_DATA_BYTES
 from p2pledger.primitives.reasons import Reason
@@ -17,6 +18,8 @@ from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 CALL_GAS: Final = 15_000
 """It also pays for loading the called program, of any size. The machine charges for other programs."""
 BYTE_GAS: Final = 4
+SCAN_GAS: Final = 20
+"""For each step of the scan of a deployment's code."""
 MAX_EVENTS: Final = 64
 MAX_EVENT_BYTES: Final = 16_384
 """Of one run, with 32 for each topic and for each event."""
@@ -64,16 +67,18 @@ def run(
     books, budget, limit, program = host.books, place.gas, message.gas, host.programs[message.target]
     gas = limit - base_gas - BYTE_GAS * len(message.data)
     budget.charge(limit)
-    result = _NOT_STARTED
+    result, lacked = _NOT_STARTED, ""
     if gas >= 0:
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
         result = _execute(host, place, message)
+        if message.code is not None and place.has(Gate.PROGRAM_NEEDS_ARE_CHECKED):
+            result, lacked = _scanned(host, place, message.code, limit, result)
     budget.charge(-result.gas_left)
 
     status, output, failure = _STATUSES[result.status], result.output, ""
     events: tuple[ProgramEvent, ...] = ()
     if status != RETURNED:
-        failure = revert_reason(output) or f"{status.replace('_', ' ')} at position {result.pc}"
+        failure = lacked or revert_reason(output) or f"{status.replace('_', ' ')} at position {result.pc}"
     elif failure := _store(host, place, program, result, is_deployment=message.code is not None):
         status, output = OVER_LIMIT, b""
         host.undo(0)
@@ -97,6 +102,27 @@ def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core
         place.gas.charge(-carrier.gas_left)
         error = carrier.error
     raise error
+
+
+def _scanned(
+    host: Host, place: BlockContext, creation: bytes, gas_limit: int, result: core.evm.Result
+) -> tuple[core.evm.Result, str]:
+    """Fail a deployment whose code needs something that the machine lacks, and name that.
+
+    A constructor has shown what it needs by running. It is scanned only to explain a failure without a reason.
+    """
+    from p2pledger.primitives.market.bytecode import Scan  # Most processes never see a deployment.
+
+    statuses, has_returned = core.evm.Status, result.status == core.evm.Status.RETURNED
+    if result.status == statuses.OUT_OF_GAS or len(result.output) > (MAX_CODE_BYTES if has_returned else 0):
+        return result, ""
+    # The limit bounds the scan, and not the gas left: a constructor may use up nearly all of it.
+    scan = Scan(result.output if has_returned else creation, selectors_of(place), gas_limit // SCAN_GAS)
+    result = result._replace(gas_left=max(result.gas_left - SCAN_GAS * scan.steps, 0))
+    if has_returned and (scan.missing or SCAN_GAS * scan.steps > gas_limit):
+        host.undo(0)
+        result = result._replace(status=statuses.UNAVAILABLE if scan.missing else statuses.OUT_OF_GAS, output=b"")
+    return result, f"needs {scan.missing.name} at position {scan.missing.pc}" if scan.missing else ""
 
 
 def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Result, *, is_deployment: bool) -> str:

@@ -53,7 +53,7 @@ const callTable = ({ rows, more }) =>
         head: t("program.outcome"),
         cell: (line) => line.failure
           ? [mark("bad", line.line ? t("program.failed_at", { line: line.line }) : t("program.failed")), h("div", {}, code(line.failure))]
-          : [mark("good", t("program.succeeded")), line.events.map((each) => h("div", {}, code(each)))],
+          : [mark("good", t("program.succeeded")), line.result ? h("div", {}, code(`→ ${line.result}`)) : null, line.events.map((each) => h("div", {}, code(each)))],
       },
     ],
   });

@@ -1,0 +1,240 @@
+"""Finds what a program's code needs and this machine lacks (docs/reference/protocol/programs.md#missing-features).
+
+Code and data are mixed in bytecode, and any byte of data can look like an instruction. So the scan follows the control
+flow from position 0, and knows the constants on the stack:
+
+    a jump to a constant     is followed. A return address is a constant, so a function returns to its caller
+    any other jump           may reach each address of a JUMPDEST that was left on the stack. If the code copies from
+                             itself, as Vyper does from its table of functions, also each JUMPDEST before that data
+
+A block is scanned again for each new stack, but these repetitions take at most one step for each byte of code.
+From rules version 6 on, the verdict and the number of steps are part of a deployment's result.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container
+from typing import Final, NamedTuple
+
+from p2pledger import core
+from p2pledger._reference.evm.frames import WORD, jump_destinations
+from p2pledger._reference.evm.instructions import INSTRUCTIONS
+from p2pledger.primitives.errors import InvalidInput
+
+LEDGER_FUNCTIONS: Final = (
+    "take(bytes16,uint256)", "pay(bytes16,address,uint256)", "holding(bytes16)", "encumbered(bytes16)",
+    "allowance(bytes16)", "decimals(bytes16)", "price(address,string,uint256)",
+    "final_price(address,string,uint256,uint256)", "outturn(bytes16,uint256,uint256,bytes16)", "wake_at(uint256)",
+    "outage()", "finish(address)",
+)  # fmt: skip
+"""Those of the newest rules version."""
+
+_INSTRUCTIONS: Final = {
+    0x1E: "CLZ",
+    0xEF: "the EOF format",
+    0xF0: "CREATE (create_*, raw_create)",
+    0xF5: "CREATE2 (create_*, raw_create)",
+    0xFF: "SELFDESTRUCT (selfdestruct)",
+}
+_PRECOMPILES: Final = {
+    1: "ecrecover",
+    3: "ripemd160",
+    5: "modexp",
+    6: "ecadd",
+    7: "ecmul",
+    8: "ecpairing",
+    9: "blake2f",
+    10: "KZG proofs",
+    **dict.fromkeys(range(11, 18), "BLS12-381"),
+    256: "p256verify",
+}
+_ALWAYS_ZERO: Final = frozenset(
+    {"BLOCKHASH", "PREVRANDAO", "COINBASE", "GASLIMIT", "GASPRICE", "BASEFEE", "BLOBHASH", "BLOBBASEFEE"}
+)
+_ETHER: Final = frozenset({"CALLVALUE", "BALANCE", "SELFBALANCE"})
+_CALLS: Final = frozenset({"CALL", "CALLCODE", "DELEGATECALL", "STATICCALL"})
+_WRITES: Final = {"MSTORE8": 0, "CALLDATACOPY": 0, "RETURNDATACOPY": 0, "MCOPY": 0, "EXTCODECOPY": 1}
+"""The operand that has the address in memory."""
+_PASSES_FAILURE_ON: Final = re.compile(rb"(\x15\x80\x15)?(\x60.|\x61..)\x57\x3d", re.DOTALL)
+"""What Solidity and Vyper put after a call that must succeed: a JUMPI around the copying of the revert data."""
+_SYSTEM: Final = int.from_bytes(core.evm.SYSTEM_ADDRESS, "big")
+_UNKNOWN: Final = -1
+"""A word is a constant, or ``~offset`` for an unknown number plus a constant offset."""
+_MAX_STACK_WORDS: Final = 64
+_MAX_MEMORY_WORDS: Final = 16
+_JUMP_STEPS: Final = 4
+
+
+class Need(NamedTuple):
+    """Something that the instruction at ``pc`` needs."""
+
+    name: str
+    pc: int
+
+
+class Scan:
+    """The reachable instructions of some code. ``selectors`` are those of the ledger's functions.
+
+    ``missing`` is the first need that the machine cannot meet. ``zeros`` has the position of each block value that is
+    read and always zero. ``returned`` has the parts of the code that it returns, as a constructor does.
+    The scan is incomplete if ``steps`` exceeds ``max_steps``.
+    """
+
+    def __init__(self, code: bytes, selectors: Container[bytes], max_steps: int = 2**32) -> None:
+        self.missing: Need | None = None
+        self.zeros: dict[str, int] = {}
+        self.returned: dict[tuple[int, int], None] = {}
+        self.steps = len(code) // 8  # For finding the destinations.
+        self._code, self._selectors, self._max_steps = code, selectors, max_steps
+        self._destinations = jump_destinations.__wrapped__(code)  # Its cache is for code that runs.
+        self._constants = {0, _SYSTEM, *_PRECOMPILES, *self._destinations}
+        self._pending: list[tuple[int, tuple[int, ...]]] = [(0, ())]
+        self._seen, self._reached = set(self._pending), set[int]()
+        self._pointers, self._data_start = set[int](), WORD
+        self._spare_steps, self._has_lost_track, self._has_computed_jump = len(code), False, False
+        self._follow_pending()
+        if self._has_computed_jump and self._data_start < WORD:
+            self._follow_all(self._destinations)
+        while self._has_lost_track and self._pointers:
+            pointers, self._pointers = self._pointers, set()
+            self._follow_all(pointers)
+
+    def _follow_all(self, starts: frozenset[int] | set[int]) -> None:
+        for pc in sorted(starts):
+            if pc < self._data_start and pc not in self._reached:
+                self._pending.append((pc, ()))
+                self._follow_pending()
+
+    def _follow_pending(self) -> None:
+        while self._pending and self.missing is None and self.steps <= self._max_steps:
+            (pc, stack), before = self._pending.pop(), self.steps
+            if pc not in self._reached:
+                self._reached.add(pc)
+                self._follow(pc, stack)
+            elif self._spare_steps > 0:
+                self._follow(pc, stack)
+                self._spare_steps -= self.steps - before
+            else:
+                self._has_lost_track = True
+
+    def _jump(self, target: int, stack: list[int]) -> None:
+        if target < 0:
+            self._has_lost_track = self._has_computed_jump = True
+        kept = tuple([each if each in self._constants else _UNKNOWN for each in stack[-_MAX_STACK_WORDS:]])
+        self.steps += _JUMP_STEPS + len(kept) // 4
+        self._pointers.update(self._destinations.intersection(kept))
+        if target in self._destinations and (target, kept) not in self._seen:
+            self._seen.add((target, kept))
+            self._pending.append((target, kept))
+
+    def _follow(self, start: int, entry: tuple[int, ...]) -> None:
+        """Scan up to the end of the control flow or the next JUMPDEST. ``memory`` has the words that are known."""
+        code, pc, stack, memory, copied = self._code, start, list(entry), dict[int, int](), None
+        while pc < len(code) and self.missing is None and self.steps <= self._max_steps:
+            opcode, at, pc = code[pc], pc, pc + 1
+            name, inputs, outputs, _, _ = INSTRUCTIONS[opcode]
+            self.steps += 1
+            if len(stack) < inputs:
+                stack[:0] = [_UNKNOWN] * (inputs - len(stack))
+            if 0x5F <= opcode <= 0x7F:  # PUSH
+                pc += opcode - 0x5F
+                stack.append(int.from_bytes(code[at + 1 : pc], "big"))
+                continue
+            if 0x80 <= opcode <= 0x8F:  # DUP
+                stack.append(stack[-inputs])
+                continue
+            if 0x90 <= opcode <= 0x9F:  # SWAP
+                stack[-1], stack[-inputs] = stack[-inputs], stack[-1]
+                continue
+            operands, result = stack[: -inputs - 1 : -1], _UNKNOWN
+            del stack[len(stack) - inputs :]
+            match name:
+                case "JUMP":
+                    return self._jump(operands[0], stack)
+                case "JUMPI":
+                    # A constant from an earlier block may differ on a way that is not scanned again.
+                    is_decided = operands[1] >= 0 and operands[1] not in entry
+                    if operands[1] or not is_decided:
+                        self._jump(operands[0], stack)
+                        if is_decided:
+                            return None
+                case "JUMPDEST" if at != start:
+                    return self._jump(at, stack)
+                case "ADD":
+                    total = (_offset(operands[0]) + _offset(operands[1])) % WORD
+                    result = total if min(operands) >= 0 else ~total
+                case "AND" if min(operands) >= 0:
+                    result = operands[0] & operands[1]
+                case "MLOAD":
+                    result = memory.get(operands[0], _UNKNOWN)
+                case "MSTORE":
+                    memory = self._written(memory, operands[0], 32)
+                    if operands[0] >= 0 and len(memory) < _MAX_MEMORY_WORDS:
+                        memory[operands[0]] = operands[1]
+                case "CODECOPY":
+                    memory, copied = self._written(memory, operands[0]), operands if min(operands) >= 0 else None
+                    if _offset(operands[1]) > at:
+                        self._data_start = min(self._data_start, _offset(operands[1]))
+                case "STOP" | "RETURN" | "REVERT":
+                    if name == "RETURN" and copied and copied[0] == operands[0]:
+                        self.returned[copied[1], copied[1] + copied[2]] = None
+                    return None
+                case "INVALID":
+                    if opcode != 0xFE:
+                        self.missing = Need(_INSTRUCTIONS.get(opcode, f"the instruction {opcode:#04x}"), at)
+                    return None
+                case _ if name in _WRITES:
+                    memory = self._written(memory, operands[_WRITES[name]])
+                case _ if name in _CALLS:
+                    if lacked := self._lacked_by_call(name, operands, memory, pc):
+                        self.missing = Need(lacked, at)
+                    memory = {}
+                case _ if name in _ETHER:
+                    result = 0
+                case _ if name in _ALWAYS_ZERO:
+                    self.zeros.setdefault(name, at)
+            if outputs:
+                stack.append(result)
+        return None
+
+    def _written(self, memory: dict[int, int], address: int, size: int = WORD) -> dict[int, int]:
+        """Return the words that are still known after a write."""
+        self.steps += 1 + len(memory) // 4
+        start, end = _offset(address), address + size if address >= 0 else WORD
+        return {at: word for at, word in memory.items() if not start - 32 < at < end}
+
+    def _lacked_by_call(self, name: str, operands: list[int], memory: dict[int, int], next_pc: int) -> str:
+        target, value = operands[1], operands[2] if name in ("CALL", "CALLCODE") else 0
+        data, size = operands[-4:-2]
+        if target in _PRECOMPILES:
+            return f"{_PRECOMPILES[target]} (precompile {target})"
+        if value > 0 or (value and not size):  # A call with data may pass on a value that is always zero.
+            return "ether (send, value=)"
+        if target == _SYSTEM and name in ("CALLCODE", "DELEGATECALL"):
+            return f"{name} to the ledger"
+        # A program may try a function that comes with a later rules version, if it copes with the failure.
+        if target == _SYSTEM and _PASSES_FAILURE_ON.match(self._code, next_pc):
+            word = memory.get(data - 28, _UNKNOWN)
+            if word >= 0 and (selector := word.to_bytes(32, "big")[28:]) not in self._selectors:
+                return f"the ledger function 0x{selector.hex()}"
+        return ""
+
+
+def _offset(word: int) -> int:
+    return ~word if word < 0 else word
+
+
+def scan_deployment(bytecode: bytes) -> Scan:
+    """Return the scan of the code that creation code returns. It is empty if only a run could tell that code."""
+    selectors = {core.keccak256(each.encode())[:4] for each in LEDGER_FUNCTIONS}
+    parts = list(Scan(bytecode, selectors).returned)
+    return Scan(bytecode[slice(*parts[0])] if len(parts) == 1 else b"", selectors)
+
+
+def require_nothing_missing(scan: Scan, where: str = "") -> None:
+    """Raise InvalidInput ``missing_feature`` if the machine cannot run all of the scanned code."""
+    if scan.missing is not None:
+        hint = "docs/reference/protocol/programs.md lists what the machine has, and the ledger's functions"
+        what = f"the program needs {scan.missing.name}, which this machine lacks"
+        raise InvalidInput(what, where=where or f"position {scan.missing.pc}", hint=hint, code="missing_feature")
