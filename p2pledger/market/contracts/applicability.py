@@ -6,16 +6,20 @@ From rules version 5 on, each term of a contract is one of three things:
     descriptive     it is signed and shown on the term sheet, and is known to change no payment
     refused         by name: the type has no such term, or it depends on a term that is missing
 
+From rules version 6 on, a neutral value such as a price of 0 counts as absent instead of being refused: systems that
+export all terms write it for those that a contract lacks.
+
 The tables follow the applicability matrix of the ACTUS dictionary 1.3, less the terms that are not implemented.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
 from p2pledger.market.contracts.moments import Cycle
-from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.contracts.terms import KINDS, LABELS, Terms
 
 _BASIC: Final = ("contractType", "contractRole", "statusDate", "currency")
 _PAID: Final = (*_BASIC, "settlementCurrency")
@@ -90,9 +94,6 @@ _APPLIED: Final = {
 }  # fmt: skip
 APPLIED: Final[Mapping[str, frozenset[str]]] = {type_: frozenset(names) for type_, names in _APPLIED.items()}
 
-_LABELS: Final = (
-    "contractID", "creatorID", "counterpartyID", "marketObjectCode", "contractDealDate", "unit", "marketValueObserved",
-)  # fmt: skip
 _ALSO_DESCRIPTIVE: Final = {
     "UMP": ("xDayNotice",),  # A withdrawal is observed when it is paid, after its notice.
     "STK": ("notionalPrincipal",),  # The par value.
@@ -102,7 +103,7 @@ _ALSO_DESCRIPTIVE: Final = {
     "CEC": ("endOfMonthConvention",),
 }
 DESCRIPTIVE: Final[Mapping[str, frozenset[str]]] = {
-    type_: frozenset((*_LABELS, *_ALSO_DESCRIPTIVE.get(type_, ()))) for type_ in APPLIED
+    type_: frozenset((*LABELS, *_ALSO_DESCRIPTIVE.get(type_, ()))) for type_ in APPLIED
 }
 
 _DEPENDENCIES: Final = (
@@ -144,6 +145,7 @@ _NOT_OF_LEGS: Final = {
 }
 """Terms that belong to the whole contract."""
 _NO_TIME: Final = (Cycle(0, 0), Cycle(0, 0, long_stub=True))
+_NO_TERMS: Final = Terms()
 
 
 class IdleTerm(NamedTuple):
@@ -152,6 +154,37 @@ class IdleTerm(NamedTuple):
     name: str
     why: str
     is_tolerated: bool = False
+
+
+def without_neutral(terms: Terms, *, is_leg: bool = False) -> Terms:
+    """Return the terms without the neutral values that would be refused, in the legs too."""
+    type_ = terms.contractType
+    if type_ in _NOT_OF_LEGS:
+        legs = [each.terms and without_neutral(each.terms, is_leg=True) for each in terms.contractStructure]
+        structure = [replace(each, terms=leg) for each, leg in zip(terms.contractStructure, legs, strict=True)]
+        terms = replace(terms, contractStructure=tuple(structure))
+    given = terms.given
+    neutral = {name for name, value in given.items() if _is_neutral(terms, name, value)}
+    if not neutral or type_ not in APPLIED:
+        return terms
+    absent = {each.name for each in idle_terms(terms, given)} | DESCRIPTIVE[type_]
+    absent.update(name for name, replaced in _OVERRIDES if not given.keys().isdisjoint(replaced))
+    absent.update(LATE_PAYMENT if is_leg else ["delinquencyPeriod"])
+    if type_ not in ("FXOUT", *_NOT_OF_LEGS):  # These pay in other currencies too.
+        absent.add("settlementCurrency")
+    if type_ != "SWPPV" and given.keys().isdisjoint(("dayCountConvention", *_INTEREST_CYCLE, *_RESET_CYCLE)):
+        absent.add("nominalInterestRate")
+    return Terms(**{name: value for name, value in given.items() if name not in neutral & absent})
+
+
+def _is_neutral(terms: Terms, name: str, value: Any) -> bool:
+    if name == "settlementCurrency":
+        return bool(value == terms.currency)
+    if name == "accruedInterest" and terms.contractType in ("SWPPV", *_NOT_OF_LEGS):
+        # A running swap derives its accrued interest, so a zero would be overruled.
+        return not value and (terms.initialExchangeDate or 0) >= (terms.statusDate or 1)
+    # A term with a default, such as a quantity of 1, has that as its neutral value.
+    return (value == 0 or value in _NO_TIME) and KINDS[name].name != "moment" and getattr(_NO_TERMS, name) is None
 
 
 def idle_terms(terms: Terms, given: Mapping[str, Any]) -> Iterator[IdleTerm]:

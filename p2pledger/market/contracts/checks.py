@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from p2pledger.market.contracts.applicability import idle_terms
+from p2pledger.market.contracts.applicability import idle_terms, without_neutral
 from p2pledger.market.contracts.decimals import ONE, number_text
 from p2pledger.market.contracts.moments import DAY, moment_text
 from p2pledger.market.contracts.schedules import CALENDARS
@@ -129,8 +129,18 @@ class Fault:
     is_fatal: bool = True
 
 
+def effective_terms(terms: Terms, rules_version: int = NEWEST_RULES) -> Terms:
+    """Return the terms as a rules version reads them."""
+    return without_neutral(terms) if Gate.NEUTRAL_CONTRACT_TERMS.applies(rules_version) else terms
+
+
 def faults_of(terms: Terms, rules_version: int = NEWEST_RULES) -> Iterator[Fault]:
     """All that is wrong with the terms of a contract, but not with those it is built on."""
+    return faults_of_effective(effective_terms(terms, rules_version), rules_version)
+
+
+def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
+    """As ``faults_of``, for the result of ``effective_terms``."""
     type_, given = terms.contractType, terms.given
     if "contractType" not in given:
         yield Fault("contractType", "is missing", "It is one of PAM, ANN, SWPPV and 15 others")
@@ -264,6 +274,11 @@ def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
             yield Fault(name, f"is {percent} % a year", "5 % is 0.05", is_fatal=False)
     if terms.exerciseDate is not None and not terms.exerciseAmount:
         yield Fault("exerciseAmount", "is 0, so what was exercised pays nothing", is_fatal=False)
+    if terms.contractType in ("OPTNS", "FUTUR") and any(
+        each.terms and each.terms.quantity != ONE for each in terms.contractStructure
+    ):
+        hint = f"The quantity of the {terms.contractType} itself multiplies the payments"
+        yield Fault("contractStructure", "has a UDL whose quantity only describes it", hint, is_fatal=False)
     is_open = CALENDARS.get(terms.calendar)
     for name in _HELD:
         moment = getattr(terms, name)

@@ -7,18 +7,21 @@ Only the terms are required. A file may also hold a single contract, or only its
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
+from difflib import get_close_matches
+from typing import Any, Final
 
 from p2pledger.market.contracts.decimals import number_of
-from p2pledger.market.contracts.moments import moment_of
+from p2pledger.market.contracts.moments import moment_of, moment_text
 from p2pledger.market.contracts.observed import Observed, Unplanned
-from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.contracts.terms import KINDS, LABELS, Terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.saved_text import json_of
 
 __all__ = ["Filed", "contracts_in", "read_contract"]
+
+_PARTS: Final = {name.lower(): name for name in ("to", "dataObserved", "eventsObserved")}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,11 @@ def read_contract(name: str, given: Any, where: str) -> Filed:
     place = f"{where}, {name}"
     if not isinstance(given, Mapping) or not isinstance(given.get("terms"), Mapping):
         raise InvalidInput("a contract has no terms", where=place, hint='They stand under "terms"', code="bad_contract")
-    terms = Terms.read(given["terms"], place)
+    terms = Terms.read(_with_standard_calendars(given["terms"]), place)
+    for key in (each for each in given if each not in _PARTS.values() and each not in LABELS and given[each]):
+        if key in KINDS or (near := get_close_matches(key.lower(), _PARTS, 1, 0.8)):
+            hint = 'Terms stand under "terms"' if key in KINDS else f"Did you mean {_PARTS[near[0]]}?"
+            raise InvalidInput(f"{key[:60]!r} would be ignored", where=place, hint=hint, code="bad_contract")
     try:
         observed = Observed(_values(given.get("dataObserved") or {}), _events(given.get("eventsObserved") or ()))
         until = moment_of(str(given["to"])) if given.get("to") else 0
@@ -62,7 +69,44 @@ def read_contract(name: str, given: Any, where: str) -> Filed:
             why = f"{error} is missing" if isinstance(error, KeyError) else "something in them has another form"
         hint = "'p2pledger contract example' shows how they are written"
         raise InvalidInput(what, where=place, why=why, hint=hint, code="bad_contract") from None
+    for event in observed.events:
+        if why := _why_ignored(event, terms):
+            what = f"eventsObserved: {event.type[:20]!r} of {moment_text(event.time)[:10]} would have no effect"
+            raise InvalidInput(what, where=place, why=why, code="bad_contract")
     return Filed(name, terms, observed, until)
+
+
+def _with_standard_calendars(given: Any) -> Any:
+    """Replace the dictionary's long name of MF. ``Terms.read`` cannot: a ledger's calendar may have that name."""
+    if isinstance(given, Mapping):
+        return {
+            name: "MF" if (name.lower(), value) == ("calendar", "MondayToFriday") else _with_standard_calendars(value)
+            for name, value in given.items()
+        }
+    return list(map(_with_standard_calendars, given)) if isinstance(given, list) else given
+
+
+def _why_ignored(event: Unplanned, terms: Terms) -> str:
+    """Return why a contract would ignore an observed event or its value; nothing if it applies both."""
+    if event.type not in (taken := sorted({"AD", *_event_types(terms)})):
+        return f"these terms take only {', '.join(taken)}"
+    if event.type == "XD" and event.value:
+        return "an exercise takes no value: the terms and the observed price fix its amount"
+    if event.type == "PP" and event.value < 0:
+        return "a prepayment is not below zero"
+    if event.type == "CE" and not (event.contract and event.performance in KINDS["contractPerformance"].choices):
+        return "a credit event needs contractId, and states with contractPerformance such as DF"
+    return ""
+
+
+def _event_types(terms: Terms) -> Iterator[str]:
+    if terms.prepaymentEffect != "N":
+        yield "PP"
+    if terms.optionExerciseType != "E":
+        yield "XD"
+    yield from {"CLM": ["XD"], "UMP": ["PR"], "CEG": ["CE"], "CEC": ["CE"]}.get(terms.contractType, ())
+    for each in terms.contractStructure:
+        yield from _event_types(each.terms) if each.terms else ()
 
 
 def _values(given: Mapping[str, Any]) -> dict[str, tuple[tuple[int, int], ...]]:
@@ -73,6 +117,8 @@ def _values(given: Mapping[str, Any]) -> dict[str, tuple[tuple[int, int], ...]]:
             [(each["timestamp"], each["value"]) for each in series["data"]] if "data" in series else [*series.items()]
         )
         found[code] = tuple(sorted((moment_of(str(moment)), number_of(str(value))) for moment, value in pairs))
+        if len(dict(found[code])) < len(set(found[code])):
+            raise ValueError(f"{code[:60]} has two values for one time")
     return found
 
 

@@ -103,7 +103,7 @@ _AMOUNT: Final = Kind("amount", number_of, number_text)
 _RATE: Final = Kind("rate", _rate_of, number_text)
 _NUMBER: Final = Kind("number", number_of, number_text)
 _CYCLE: Final = Kind("cycle", _repeating)
-_PERIOD: Final = Kind("period", cycle_of)
+_PERIOD: Final = Kind("period", lambda given: Cycle(0, 0) if given.strip() == "0" else cycle_of(given))
 
 Text: TypeAlias = Annotated[str, _TEXT]
 Moment: TypeAlias = Annotated[int, _MOMENT]
@@ -121,8 +121,22 @@ _TYPES: Final = (
 )  # fmt: skip
 _ROLES: Final = ("RPA", "RPL", "RFL", "PFL", "RF", "PF", "BUY", "SEL")
 _SHIFTS: Final = ("NOS", "SCF", "SCMF", "CSF", "CSMF", "SCP", "SCMP", "CSP", "CSMP")
-LATER_TERMS: Final[Mapping[str, int]] = {"dayCountConvention=30A360": 5, "dayCountConvention=30U360": 5}
+_DAY_COUNTS: Final = {
+    "30/360": "30A360", "A/AISDA": "AA", "A/360": "A360", "A/365": "A365", "30E/360": "30E360",
+    "30E/360ISDA": "30E360ISDA",
+}  # fmt: skip
+LATER_TERMS: Final[Mapping[str, int]] = {
+    "dayCountConvention=30A360": 5,
+    "dayCountConvention=30U360": 5,
+    "seniority": 6,
+    "clearingHouse": 6,
+}
 """The rules version of each term (`name`) and choice (`name=CHOICE`) that came after contracts themselves."""
+LABELS: Final = (
+    "contractID", "creatorID", "counterpartyID", "marketObjectCode", "contractDealDate", "unit", "marketValueObserved",
+    "seniority", "clearingHouse",
+)  # fmt: skip
+"""The terms that only describe, in every contract type."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,10 +155,12 @@ class Terms:
 
     contractType: Annotated[str, _one_of(*_TYPES)] = _NEEDED
     contractID: Text = ""
-    contractRole: Annotated[str, _one_of(*_ROLES)] = _NEEDED
+    contractRole: Annotated[str, _one_of(*_ROLES, LG="RPA", ST="RPL")] = _NEEDED
     creatorID: Text = ""
     counterpartyID: Text = ""
     marketObjectCode: Text = ""
+    seniority: Annotated[str, _one_of("S", "J")] = ""
+    clearingHouse: Annotated[str, _one_of("Y", "N")] = ""
     contractStructure: tuple[Reference, ...] = ()
     contractDealDate: Moment | None = None
     statusDate: Moment = _NEEDED
@@ -172,7 +188,7 @@ class Terms:
 
     nominalInterestRate: Rate | None = None
     nominalInterestRate2: Rate = _NEEDED
-    dayCountConvention: Annotated[str, _one_of(*CONVENTIONS, **{"30/360": "30A360"})] = _NEEDED
+    dayCountConvention: Annotated[str, _one_of(*CONVENTIONS, **_DAY_COUNTS)] = _NEEDED
     accruedInterest: Amount | None = None
     cycleAnchorDateOfInterestPayment: Moment | None = None
     cycleOfInterestPayment: Every | None = None
@@ -303,15 +319,22 @@ class Terms:
         """The terms of a JSON object. InvalidInput names the term that cannot be read, and ``where`` it stands."""
         values: dict[str, Any] = {}
         for written, value in given.items():
+            if _is_empty(value):
+                continue
             name = _name_of(written, where)
             if name in values:
                 raise InvalidInput(f"{name} stands there twice", where=where, code="bad_terms")
-            if value is None or value == "" or value == []:
-                continue
             try:
-                values[name] = _references(value, where) if name == "contractStructure" else _value(KINDS[name], value)
+                values[name] = (
+                    _references(value, where) if name == "contractStructure" else _value(_kind_of(name), value)
+                )
             except ValueError as error:
                 raise InvalidInput(f"{name}: {error}", where=where, code="bad_terms") from None
+        for name in [each for each in values if each in _UNSUPPORTED]:
+            kind, neutral = _UNSUPPORTED[name]
+            if values.pop(name) not in [values.get(each) if each in KINDS else kind.read(each) for each in neutral]:
+                hint = f"Leave it out, or make it {neutral[0]}" if neutral else "Leave it out"
+                raise InvalidInput(f"the term {name!r} is not supported", where=where, hint=hint, code="unknown_term")
         # Checked here because D is the default, which leaves no trace in the terms.
         if values.get("contractType") in ("OPTNS", "FUTUR") and values.get("deliverySettlement") == "D":
             what = f"deliverySettlement: {values['contractType']} is settled in cash (S), never by delivery"
@@ -329,8 +352,24 @@ KINDS: Final[dict[str, Kind]] = {
     name: kind for name, hint in get_type_hints(Terms, include_extras=True).items() if (kind := _kind_in(hint))
 }
 """The kind of each term but ``contractStructure``."""
-_NAMES: Final = {name.lower(): name for name in (*KINDS, "contractStructure")} | {
+_UNSUPPORTED: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
+    "penaltyType": (_one_of("O", "N", "A", "R", "I"), ("O", "N")),  # Editions of the dictionary differ on "none".
+    "penaltyRate": (_NUMBER, ("0",)),
+    "prepaymentPeriod": (_PERIOD, ("P0D",)),
+    "maximumPenaltyFreeDisbursement": (_AMOUNT, ("notionalPrincipal",)),
+    "optionExerciseEndDate": (_MOMENT, ("maturityDate",)),
+    "creditLineAmount": (_AMOUNT, ("0", "notionalPrincipal")),
+    **dict.fromkeys(
+        ("initialMargin", "variationMargin", "maintenanceMarginLowerBound", "maintenanceMarginUpperBound"),
+        (_AMOUNT, ("0",)),
+    ),
+}
+"""Terms that are not implemented, with the values or other terms that they may equal without an effect."""
+_NAMES: Final = {name.lower(): name for name in (*KINDS, *_UNSUPPORTED, "contractStructure")} | {
     "fixingdays": "fixingPeriod",
+    "settlementdays": "settlementPeriod",
+    "optionexecutiontype": "optionExerciseType",
+    "marketobjectcoderatereset": "marketObjectCodeOfRateReset",
     "cycleanchordateofdividendpayment": "cycleAnchorDateOfDividend",
     "cycleofdividendpayment": "cycleOfDividend",
 }
@@ -342,10 +381,18 @@ def _defaults() -> tuple[tuple[str, Any], ...]:
     return tuple((field.name, field.default) for field in fields(Terms))
 
 
+def _is_empty(value: Any) -> bool:
+    return value is None or value in ("", [])
+
+
+def _kind_of(name: str) -> Kind:
+    return KINDS.get(name) or _UNSUPPORTED[name][0]
+
+
 def _name_of(written: str, where: str) -> str:
     if name := _NAMES.get(written.strip().lower()):
         return name
-    near = get_close_matches(written[:60], _NAMES.values(), 1)
+    near = get_close_matches(written[:60], (*KINDS, "contractStructure"), 1)
     hint = f"Did you mean {near[0]}?" if near else "'p2pledger contract terms' lists the supported terms"
     raise InvalidInput(
         f"the term {written[:60]!r} is unknown or not supported", where=where, hint=hint, code="unknown_term"
@@ -399,10 +446,13 @@ def _references(given: Any, where: str) -> tuple[Reference, ...]:
         inner, role = item.get("object"), str(item.get("referenceRole", "")).upper()
         if role not in ("FIL", "SEL", "UDL", "COVE", "COVI") or not isinstance(inner, Mapping):
             raise ValueError("each item needs an object and a referenceRole, one of FIL, SEL, UDL, COVE and COVI")
-        codes = [inner[name] for name in ("marketObjectCode", "contractIdentifier") if name in inner]
+        stated = {name: value for name, value in inner.items() if not _is_empty(value)}
+        codes = [stated.pop(name) for name in ("marketObjectCode", "contractIdentifier") if name in stated]
         if "contractType" in inner:
             found.append(Reference(role, Terms.read(inner, where)))
         elif codes:
+            for name in (each for each in stated if _NAMES.get(each.strip().lower()) not in (None, *LABELS)):
+                raise ValueError(f"{name} would have no effect in a {role} without contractType")
             found.append(Reference(role, code=_some_text(str(codes[0]))))
         else:
             raise ValueError("the object has neither terms of its own nor a marketObjectCode or contractIdentifier")

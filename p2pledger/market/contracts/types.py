@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger.market.contracts import accounts, forwards, guarantees, loans, positions, swaps
-from p2pledger.market.contracts.checks import Fault, faults_of
+from p2pledger.market.contracts.checks import Fault, effective_terms, faults_of, faults_of_effective
 from p2pledger.market.contracts.moments import DAY, moment_text
 from p2pledger.market.contracts.observed import NOTHING, Observed
 from p2pledger.market.contracts.running import Contract, Family, Select
@@ -57,7 +57,8 @@ def contract_of(
 
     ``rules_version`` is the version under which the contract was agreed, which the ledger keeps for it.
     """
-    for fault in faults_of(terms, rules_version):
+    terms = effective_terms(terms, rules_version)
+    for fault in faults_of_effective(terms, rules_version):
         if fault.is_fatal:
             what = f"{fault.term} {fault.what}"
             raise InvalidInput(what, where=terms.contractID or "", hint=fault.hint, code="bad_terms")
@@ -101,7 +102,7 @@ def lost_events(whole: Contract) -> Iterator[Fault]:
 
 def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> list[Fault]:
     """Return all faults of a contract and of its underlying contracts."""
-    faults = list(faults_of(terms))
+    faults, terms = list(faults_of(terms)), effective_terms(terms)
     if not any(fault.is_fatal for fault in faults):
         for part in FAMILIES[terms.contractType].parts(terms):
             inner = lint(part, until, _days_of(part, terms, is_open, NEWEST_RULES))

@@ -45,6 +45,8 @@ premiumDiscountAtIED | Premium, or discount if negative | 溢价（负数为折�
 quantity | Quantity | 数量
 unit | Unit | 单位
 marketValueObserved | Market value | 市场价值
+seniority | Seniority | 清偿顺序
+clearingHouse | Creator is a clearing house | 创建方为清算所
 purchaseDate | Purchase date | 买入日
 priceAtPurchaseDate | Purchase price | 买入价格
 terminationDate | Termination date | 提前终止日
@@ -149,6 +151,10 @@ contractRole RF | receives the fixed rate | 收取固定利率
 contractRole PF | pays the fixed rate | 支付固定利率
 contractRole BUY | buyer | 买方
 contractRole SEL | seller | 卖方
+seniority S | senior | 优先
+seniority J | junior | 次级
+clearingHouse Y | yes | 是
+clearingHouse N | no | 否
 calendar NC | every day | 每天
 calendar MF | Monday to Friday | 周一至周五
 businessDayConvention NOS | no adjustment | 不调整

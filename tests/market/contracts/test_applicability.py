@@ -66,6 +66,8 @@ CHANGES = {
     "marketObjectCode": ("C", {}),
     "contractDealDate": ("2025-12-01", {}),
     "unit": ("BRL", {}),
+    "seniority": ("J", {}),
+    "clearingHouse": ("Y", {}),
     "marketValueObserved": ("5", {}),
     "statusDate": ("2027-08-15", {}),
     "calendar": ("MF", WEEKENDS | {"calendar": "NC"}),
@@ -108,8 +110,8 @@ CHANGES = {
     "fixingPeriod": ("P2D", FLOATING),
     "lifeCap": ("0.011", FLOATING),
     "lifeFloor": ("0.045", FLOATING | {"lifeCap": "0.05"}),
-    "periodCap": ("0", FLOATING),
-    "periodFloor": ("0", FLOATING),
+    "periodCap": ("0.00001", FLOATING),
+    "periodFloor": ("0.00001", FLOATING),
     "scalingEffect": ("I00", INDEXED),
     "marketObjectCodeOfScalingIndex": ("B", INDEXED),
     "scalingIndexAtContractDealDate": ("0.03", INDEXED),
@@ -192,7 +194,8 @@ def outcome(type_, name):
         value, needed = OPPOSITE[example[name]], {}
     elif name == "contractStructure":
         inner = example.get(name, example_of("OPTNS")["terms"][name])
-        changed = {"marketObjectCode": "600001"} | ({"notionalPrincipal": "0.5"} if type_ != "OPTNS" else {})
+        has_terms = "contractType" in inner[0]["object"]
+        changed = {"marketObjectCode": "600001"} | ({"notionalPrincipal": "0.5"} if has_terms else {})
         value, needed = [inner[0] | {"object": inner[0]["object"] | changed}, *inner[1:]], {}
     else:
         value, needed = SPECIAL.get((type_, name)) or CHANGES[name]

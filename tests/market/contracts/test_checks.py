@@ -94,6 +94,12 @@ def test_what_only_surprises(changes: dict[str, Any], term: str, what: str) -> N
     assert what in fault.what
 
 
+def test_the_quantity_of_an_underlying_is_noted() -> None:
+    share = example_of("STK")["terms"] | {"marketObjectCode": "600000", "quantity": 100}
+    [fault] = lint(terms(OPTION, contractStructure=[{"referenceRole": "UDL", "object": share}]))
+    assert (fault.what, fault.is_fatal) == ("has a UDL whose quantity only describes it", False)
+
+
 def test_an_exercise_without_an_amount_is_noted() -> None:
     [fault] = lint(terms(OPTION, exerciseDate="2026-03-01"))
     assert (fault.term, fault.is_fatal) == ("exerciseAmount", False)

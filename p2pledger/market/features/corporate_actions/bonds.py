@@ -38,6 +38,7 @@ from p2pledger.market.conditions.corporate_actions import (
     require_action,
 )
 from p2pledger.market.conditions.reorganisations import converting_assets
+from p2pledger.market.contracts.checks import effective_terms
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.contracts.terms import Terms
@@ -149,7 +150,7 @@ class ServiceBondRule:
 
 
 def _require_sound(books: Books, operation: ServiceBond, place: BlockContext) -> Contract:
-    terms = Terms.decode(operation.terms, place.rules_version)
+    terms = effective_terms(Terms.decode(operation.terms, place.rules_version), place.rules_version)
     if terms.contractType != "PAM" and not place.has(Gate.AMORTISING_BONDS):
         raise Refused(Reason.BAD_CONTRACT, f"a bond is a PAM, and no {terms.contractType}")
     if terms.contractType not in _TYPES:
