@@ -113,17 +113,17 @@ class Gate(Enum):
     )
     WAITING_ACTIONS_STAY_LOCAL = 6, "A stuck reorganisation no longer blocks other securities or regulatory orders."
     OPEN_BUSINESS_FOLLOWS = 6, "Settled trades and business in other securities no longer prolong a reorganisation."
-    ONE_COMMIT_POINT = 6, "A reorganisation cancels and takes nothing until it is sure to complete in usable assets."
-    CLAIMS_FOLLOW_OUTTURNS = 6, "Every claim on reorganised units follows into the outturns that were received."
+    ONE_COMMIT_POINT = 6, "A reorganisation that lapses cancels no business, and none pays in blocked assets."
+    CLAIMS_FOLLOW_OUTTURNS = 6, "After a split or merger, trades, repos and debts are owed in the new assets."
     SEGREGATED_ASSETS = (
         6,
         "Assets of pools and programs pay no debt of their keeper or deployer, and a clawback frees no frozen notes.",
     )
     LIMITS_SPAN_REGISTERS = (
         6,
-        "Limits on issuance bind all registers. They and holders' votes weight each register by its splits.",
+        "Limits on issuance cover all registers, and a split in only one of them distorts no limit or vote.",
     )
-    DAY_ORDERS_END_WITH_DAY = 6, "A book's close holds however late it runs, and any order can be cancelled in a stop."
+    DAY_ORDERS_END_WITH_DAY = 6, "Day orders expire even if the close is late, and a stop lets any order be cancelled."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding and other units that return to a debtor pay its creditors first."
     VOWEL_SIGNS = 6, "Indic, Thai and Japanese names that differ in vowel or voicing signs no longer count as alike."
     ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
