@@ -3,7 +3,8 @@
 The business stays comparable by one rule: an input counts only if both twins accept it at the same moment.
 
     the disturbed twin is down, stopped or behind with     the input waits, in both twins
-    a reorganisation of the input's security
+    a reorganisation of the input's security, or a
+    delivery that the input would stop
     the calm twin refuses it                               it is undone in both
     only the disturbed twin refuses it                     it is undone in both, and sent again an hour later
 
@@ -150,14 +151,20 @@ class _Pair:
         last_ms = max(self.calm.world.now_ms, self.disturbed.world.now_ms)
         if (ready_ms := self.disturbance.input_time(max(time_ms, last_ms + 1))) > time_ms:
             return ready_ms + 1_000
-        if deal.states_units and time_ms < _PATIENCE and (self._is_behind(deal.asset) or self._is_late_repo(deal)):
+        if (
+            deal.states_units
+            and time_ms < _PATIENCE
+            and (self._is_behind(deal.asset) or self._meets_late_delivery(deal))
+        ):
             return time_ms + HOUR_MS
         return time_ms
 
-    def _is_late_repo(self, deal):
-        """A close-out ends other business before a repo's start than after it."""
-        twins = (self.calm, self.disturbed) if isinstance(deal, MarginedRepo) and deal in self.calm.sent else ()
-        return len({deal.stage(twin, twin.sent[deal]) for twin in twins}) > 1
+    def _meets_late_delivery(self, deal):
+        """A close-out cancels a repo that has not started, and restrictions stop the trades that have not settled."""
+        sent = self.calm.sent
+        restricts = isinstance(deal, RestrictedSale | DragAlong) and deal not in sent and self.disturbance.is_delay
+        met = (x for x in sent if (restricts and isinstance(x, Trade)) or (x is deal and isinstance(x, MarginedRepo)))
+        return any(x.stage(self.calm, sent[x]) != x.stage(self.disturbed, self.disturbed.sent[x]) for x in met)
 
     def _is_behind(self, asset):
         """Return whether a quantity of the asset would have different meanings in the twins now."""
