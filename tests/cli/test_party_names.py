@@ -103,6 +103,10 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more = {"report export": ["--out", "export"], "message retry": ["--all"], "report sql": ["SELECT 1"]}
     more |= {"account recovery set": ["--guardian", "CSDC"], "account recovery order": ["--by", "ICBC"]}
     more |= {f"network proposal {verb}": ["--set", "least_fee=0", "--simulate"] for verb in ("make", "decree")}
+    today = datetime.now(UTC).date()
+    header = "Ref,Trade Date,Value Date,B/S,Counterparty,ISIN,Qty,Amount,Ccy"
+    Path("blotter.csv").write_text(f"{header}\n1,{today},{today},Buy,broker-1,{BOND},1,1,{CASH}\n")
+    more["import"] = ["blotter.csv", "--dry-run"]
     special = {"draft sign": {"file": "one.draft"}, "draft post": {"file": "two.draft"}}
     with sync.connect(market) as ledger:
         entry = {"name": "broker-8", "lei": "300300HARVESTFUND039", "country": "DE", "roles": "venue"}

@@ -23,12 +23,8 @@ SCANS = pytest.mark.parametrize("scans", [True, False], ids=["by a scan", "one b
 
 def prepare(desk: Desk, monkeypatch=None, *, scans: bool = True) -> None:
     desk.run().check()
-    if not scans:
-        monkeypatch.setattr("p2pledger.services.importing.instructions.Search._scan", lambda *_: _false())
-
-
-async def _false() -> bool:
-    return False
+    if not scans:  # The ledger then has too many instructions for so small a file.
+        monkeypatch.setattr("p2pledger.services.importing.instructions._PAGE", 1)
 
 
 def run(desk: Desk, *rows: str, **options) -> Report:
