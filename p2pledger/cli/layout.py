@@ -253,6 +253,7 @@ _CAPTABLE: Final = _group(
     Entry("chain", "Show a certificate's predecessors and successors.", "holdings.cap_table:chain"),
     Entry("grants", "List the open option grants.", "holdings.cap_table:grants"),
     Entry("vesting", "Show the instalments of a grant.", "holdings.cap_table:vesting"),
+    Entry("records", "List the SAFEs, notes, warrants and vesting shares.", "holdings.cap_table:records"),
     Entry("history", "List every change of a cap table.", "holdings.cap_table:history"),
     Entry("import", "Import a company from an OCF package.", "holdings.cap_table:import_package"),
     Entry("export", "Export a company as an OCF package.", "holdings.cap_table:export_package"),

@@ -2,6 +2,7 @@
 
 import csv
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
@@ -11,7 +12,8 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services import ocf
 from p2pledger.services.ocf import importer
 from tests.cluster.waiting import wait_at_rest
-from tests.services.ocf.packages import lantern, stock, transaction
+from tests.services.ocf.packages import grant, lantern, stock, transaction
+from tests.services.ocf.start_up import WINDOWS
 
 COMPANY, CASH = "Lantern Works", "CNY@ICBC"
 MANY = [stock("2024-08-01", f"M-{number}", "alice", 1) for number in range(70)]
@@ -40,7 +42,8 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
 
         ledger, money = cluster.ledger(), ("--money", CASH)
         bad = lantern(tmp_path / "bad", transaction("STOCK_RETRACTION", "2024-08-01", "C-1"))
-        assert "ended twice" in run("import", bad, *money, code=2).talk
+        said = run("import", bad, *money, "--isin", "common=XX", code=2).talk
+        assert [each for each in ("2 errors", "ended twice", "XX is no ISIN") if each not in said] == []
         assert "nothing was sent" in run("import", package, *money, "--dry-run").data
         assert COMPANY not in ledger.names(fresh=True).accounts
 
@@ -49,8 +52,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         assert not ledger.cap_table(COMPANY).is_complete
         report = run("import", package, *money, "--json").values
         assert report["entered"] == report["entries"] - importer.MAX_IMPORTED
-        assert "not kept: TX_WARRANT_ISSUANCE" in (again := run("import", package, *money).data)
-        assert "; 0 of " in again
+        assert "; 0 of " in run("import", package, *money).data
         assert "another history" in run("import", lantern(tmp_path / "other"), *money, code=2).talk
 
         founding = [["Founder One", "Common", "10000", "100.00", "0", "10000", "83.33"]]
@@ -62,8 +64,17 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         run("exercise", "--asset", common, "--grant", "E-1", "--quantity", "30")
         assert "no grant E-8" in run("exercise", "--asset", common, "--grant", "E-8", "--quantity", "1", code=2).talk
         terms = f"--asset {common} --grant E-9 --holder broker-1 --quantity 48 --price 2 --money {CASH} --pool Plan"
-        run("grant", *terms.split(), "--months", "48", "--cliff-months", "12")
+        run("grant", *terms.split(), "--months", "48", "--cliff-months", "12", "--windows", "any,3,months")
         assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
+        assert "no window" in run("leave", "--asset", common, "--grant", "E-1", "--reason", "any", code=1).talk
+        safe = "--label", "S-1", "--kind", "safe", "--holder", "broker-1", "--paid", "9 USD", "--terms", "=cap"
+        run("record", "--company", COMPANY, *safe)
+        assert [each.label for each in ledger.cap_table(COMPANY).records] == ["W-1", "S-1"]
+        assert [each["paid"] for each in run("show", COMPANY, "--json").values["records"]] == ["", "9 USD"]
+        assert "9 USD" in run("show", COMPANY).data
+        assert [row[:3] for row in rows("records", COMPANY, "--at", "2024-07-01")] == [
+            ["W-1", "warrant", "Investor Three"]
+        ]
         grant = ledger.vesting(COMPANY, "E-1")
         assert (grant.holder, grant.asset, grant.exercised) == ("Employee Two", common, 330)
         assert sum(each.shares for each in ledger.cap_table(COMPANY).stakes) == ledger.cap_table(COMPANY).outstanding
@@ -95,4 +106,36 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         for draft in waiting["drafts"]:
             assert p2pledger("draft", "sign", draft, "CSDC", "--directory", cluster.directory).code == 0
         run(*copy)
-        assert rows("show", "Copy") == table
+        assert (rows("show", "Copy"), rows("records", "Copy")) == (table, rows("records", COMPANY))
+
+
+@pytest.mark.slow
+def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
+    package = lantern(tmp_path / "lantern")
+    with sync.Cluster(1, seed=7) as cluster:
+        enter = partial(ocf.import_package_sync, package, cluster.directory, money=[CASH])
+        enter()
+        with pytest.raises(InvalidInput) as caught:
+            enter(company="Second", parties={"bob": "Employee Two"})
+        assert [(each.code, each.where[-5:]) for each in caught.value.errors] == [
+            ("name_taken", "alice"),
+            ("name_taken", "carol"),
+        ]
+        assert enter(company="Second", parties={"alice": "Another Founder"}, same_parties=True).is_complete
+        holders = [{each.holder for each in cluster.ledger().cap_table(name).stakes} for name in (COMPANY, "Second")]
+        assert holders[0] ^ holders[1] == {"Founder One", "Another Founder"}
+
+
+@pytest.mark.slow
+def test_an_import_that_began_without_records_continues_without_them(tmp_path, monkeypatch):
+    def crash(stage, done, total):
+        if done:
+            raise Crash
+
+    package = lantern(tmp_path / "lantern", *MANY, grant("2020-02-01", "E-0", "bob", 1, **WINDOWS))
+    with sync.Cluster(1, seed=7) as cluster:
+        with monkeypatch.context() as patch, pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
+            patch.setattr(importer, "NEWEST_RULES", 5)
+            ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
+        report = ocf.import_package_sync(package, cluster.directory, money=[CASH])
+        assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)

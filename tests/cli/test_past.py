@@ -90,6 +90,7 @@ ASKED = {
     "captable show": ("broker-7",),
     "captable chain": ("broker-7", "CS-1"),
     "captable grants": ("broker-7",),
+    "captable records": ("broker-7",),
     "captable vesting": ("broker-7", "EC-1"),
     "program list": (),
     "money rscoin show": (rscoin.MONEY,),

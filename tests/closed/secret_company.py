@@ -9,7 +9,7 @@ from dataclasses import replace
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.ballots import CallVote, CastBallot
-from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
+from p2pledger.primitives.market.cap_table import AddRecord, GrantOptions, RecordKind, SetShareClass
 from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.market.offerings import RevealSecret, Subscribe
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram
@@ -52,6 +52,10 @@ def plant_company(days, hidden, owner, partner, units):
         *(Issue(PREFERRED, each, 2 * parts[each]) for each in (hidden, other)),
         *(Issue(CASH, each, 10**6) for each in (other, ISSUER)),
         *(GrantOptions(COMMON, f"EC-{number}", *each, price(1), CASH) for number, each in enumerate(parts.items(), 1)),
+        *(
+            AddRecord(ISSUER, f"S-{at}", RecordKind.SAFE, each, paid=f"{parts[each]} USD")
+            for at, each in enumerate(parts)
+        ),
     )
     today, closes_ms, expires_ms = world.now_ms // DAY_MS, world.now_ms + 60_000, world.now_ms + 9 * DAY_MS
     lottery = raising.offering(world, 2, security=COMMON, closes_ms=closes_ms, **raising.LOTTERY)

@@ -23,7 +23,7 @@ STANDING = {
     "links": "Link Flow RetiredCrossings",
     "netting": "MarketRow Member Debt DefaultRow WrittenOff CoverOutturn",
     "corporate actions": "ClaimDays ClosedActions Resumed BondRow Reorganised EarlierChange",
-    "cap_table": "CompanyRow ClassRow HolderRow PoolRow",
+    "cap_table": "CompanyRow ClassRow HolderRow PoolRow SplitRatio",
     "programs": "ProgramRow Deployment",
     "confidential": "Pool",
     "cross_ledger": "LedgerLink ForeignSet ForeignHeaders Checkpoint",
@@ -58,7 +58,7 @@ DELETED_WHEN_FINISHED = {
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"
     " FollowedIn PostponedFor",
     "repo": "DebtRow RepoUnder",
-    "cap_table": "GrantOfClass GrantOfHolder",
+    "cap_table": "GrantOfClass GrantOfHolder RecordRow",
     "programs": "FileRow Slot Quota WakeUp Failing Waiting LastAdmitted",
     "confidential": "NoteRow Income PoolFreeze",
     "cross_ledger": "Awaiting OpenTradeOf Usage Refusal",

@@ -30,6 +30,7 @@ REASONS = {
         "orders": "DeferredOrder",
         "offerings": "OfferingRow CampaignRow Subscription",
         "corporate actions": "Reorganised",
+        "cap_table": "RecordRow",
     },
     "it counts the units of its own date; announced interest and principal follow by their OpenAction": {
         "corporate actions": "ActionRow Entitled",

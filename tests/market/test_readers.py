@@ -246,6 +246,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "cap_table": (company.ISSUER, b""),
         "cap_table_journal": (company.ISSUER, 1),
         "share_certificate": (company.ISSUER, "CS-1"),
+        "cap_table_records": (company.ISSUER, 0, b""),
         "option_grants": (company.ISSUER, 0, b""),
         "grant_vesting": (company.ISSUER, "EC-1", 0),
         "income": (ALICE,),

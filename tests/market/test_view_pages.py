@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.board import PostIndication
-from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
+from p2pledger.primitives.market.cap_table import AddRecord, GrantOptions, RecordKind, SetShareClass
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.market.contracts import AgreeContract
@@ -124,6 +124,7 @@ def add_company(world):
     world.do(SetShareClass(PREFERRED, "Series A", "PA"), "issuer")
     for name in OTHERS:
         world.do([Issue(PREFERRED, account(name), 1), GrantOptions(PREFERRED, name, account(name), 1)], "issuer")
+        world.do(AddRecord(account("issuer"), name, RecordKind.SAFE, account(name)), "issuer")
     world.do(RestrictTransfers(account("issuer"), PREFERRED, CASH), "issuer", "csdc")
     sales = [OfferSale(account(name), salt(), ALICE, PREFERRED, 1, 10**8, world.now_ms + 86_400_000) for name in OTHERS]
     world.do(sales, *OTHERS)
@@ -268,6 +269,7 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
         monkeypatch.setattr(module, limit, 1)
     monkeypatch.setattr(cap_table_views, "_PAGE_WEIGHT", 1)
     monkeypatch.setattr(cap_table_views, "_GRANTS_PAGE", 1)
+    monkeypatch.setattr(cap_table_views, "_RECORDS_PAGE", 1)
     monkeypatch.setattr(cross_ledger_views, "TRADES_PAGE", 1)
     monkeypatch.setattr(exchange_views, "BOOKS_PAGE", 1)
     monkeypatch.setattr(ballot_views, "VOTES_PAGE", 1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
 from decimal import Decimal
 from pathlib import Path
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.cap_table import Viewer
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.notation.operations import Names
-    from p2pledger.primitives.responses.cap_table import CapTable
+    from p2pledger.primitives.responses.cap_table import CapTable, RecordLine
 
 _T = TypeVar("_T")
 
@@ -89,17 +89,18 @@ def show(
     """Show who owns a company, outstanding and fully diluted.
 
     Fully diluted counts options and unused pools, and preferred shares as converted. Neither total includes treasury
-    shares, which the company holds itself. A date is a UTC day, and may lie in the imported history.
+    shares, which the company holds itself. SAFEs, notes, warrants and vesting shares are listed apart. A date is a UTC
+    day, and may lie in the imported history.
 
     \b
     Examples: p2pledger captable show "Acme Holdings Limited"
               p2pledger captable show "Acme Holdings Limited" --at 2023-01-15 --csv
     """
-    from p2pledger.client.api.cap_table import cap_table_of
+    from p2pledger.client.api.cap_table import cap_table_with_records
 
-    answer, names = _read(query, company, cap_table_of)
+    (answer, records), names = _read(query, company, cap_table_with_records)
     if query.as_json:
-        return emit_statement("cap_table", answer)
+        return emit_statement("cap_table", answer, records=[plain_of(each) for each in records])
     found = answer.statement
     classes = {each.asset: each.name for each in found.classes}
     stakes = [(each.name or who_text(names, each.account), each) for each in found.stakes]
@@ -134,11 +135,12 @@ def show(
             (">percent diluted", lambda row: _percent(row[4], found.fully_diluted)),
         )
         if not wants_csv():
-            print(f"\n{_classes(found)}")
+            print(f"\n{_classes(found)}" + "\n" * bool(records))
+            _print_records(records, names, is_quiet=True)
     totals = f"{_number(found.outstanding)} shares outstanding, {_number(found.fully_diluted)} fully diluted"
     say(f"{totals} on {day_text(found.day)}" + "; the cap table is not complete yet" * (not found.is_complete))
     if found.has_uncounted_rights:
-        say("fully diluted leaves out warrants, convertibles and appreciation rights, which the import did not keep")
+        say("fully diluted leaves out warrants, convertibles and appreciation rights")
     return None
 
 
@@ -159,6 +161,46 @@ def _classes(found: CapTable) -> str:
         for each in found.classes
     ]
     return table(("class", "asset", *numbers, "converts to"), rows, right=numbers)
+
+
+def _print_records(lines: Sequence[RecordLine], names: Names, *, is_quiet: bool = False) -> None:
+    from p2pledger.primitives.names import asset_text
+
+    def vesting_text(line: RecordLine) -> str:
+        end = f"{'stopped on' if line.has_stopped else 'until'} {day_text(line.last_vesting_day)}"
+        return ", ".join([end] * bool(line.last_vesting_day) + [f"awaits {each}" for each in line.awaits])
+
+    print_list(
+        lines,
+        ("record", lambda line: line.label),
+        ("kind", lambda line: line.kind.replace("_", " ")),
+        ("holder", lambda line: who_text(names, line.holder)),
+        ("+date", lambda line: day_text(line.day)),
+        ("+asset", lambda line: asset_text(line.asset) if line.asset else ""),
+        (">shares", lambda line: _number(line.quantity)),
+        (">vested", lambda line: _number(line.vested)),
+        ("vesting", vesting_text),
+        ("paid", lambda line: line.paid),
+        ("exercise price", lambda line: line.exercise_price),
+        ("expires", lambda line: day_text(line.expiry_day) if line.expiry_day else ""),
+        ("terms", lambda line: line.terms),
+        is_quiet=is_quiet,
+    )
+
+
+@list_command
+def records(company: CompanyArgument, query: _Query) -> None:
+    """List a company's open SAFEs, notes and warrants, and the vesting of its issued shares.
+
+    \b
+    Example: p2pledger captable records "Acme Holdings Limited"
+    """
+    from p2pledger.client.api.cap_table import records_of
+
+    answer, names = _read(query, company, records_of)
+    if query.as_json:
+        return emit_statement("cap_table_records", answer)
+    return _print_records(answer.statement.lines, names)
 
 
 @list_command
@@ -317,12 +359,18 @@ def import_package(
         list[str] | None, typer.Option(metavar="ASSET", help="The money of exercise prices, if a currency has several.")
     ] = None,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Check everything; send nothing.")] = False,
+    same_parties: Annotated[
+        bool, typer.Option("--same-parties", help="Confirm that existing parties are the stakeholders of their names.")
+    ] = False,
+    ignore_field: Annotated[
+        list[str] | None, typer.Option(metavar="FIELD", help="An unknown field that only describes; may be repeated.")
+    ] = None,
     *,
     sending: PlainSending,
 ) -> None:
     """Import a company with its history from the Open Cap Table Format.
 
-    A history that does not add up is refused before anything is sent (exit code 2). New stakeholders get keys in the
+    All errors are listed together, before anything is sent (exit code 2). New stakeholders get keys in the
     directory. After a crash, run the same command again.
 
     \b
@@ -343,6 +391,8 @@ def import_package(
         node=sending.node,
         timeout_s=sending.timeout,
         progress=Progress(),
+        same_parties=same_parties,
+        ignored_fields=ignore_field or (),
     )
     if sending.as_json:
         return emit("p2pledger.cap_table_import/1", asdict(report))

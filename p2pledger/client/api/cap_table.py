@@ -16,6 +16,8 @@ from p2pledger.primitives.responses.cap_table import (
     Grants,
     JournalLine,
     JournalPage,
+    RecordLine,
+    Records,
     Vesting,
 )
 
@@ -60,6 +62,28 @@ async def grants_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Gran
         lines += page.statement.lines
     lines.sort(key=lambda line: (line.day, len(line.label), line.label))
     return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+
+
+async def records_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Records]:
+    """Return the open SAFEs, notes, warrants and vesting shares by date, as of a day; by default today."""
+    page = await source.view(Records, "cap_table_records", company, day, b"")
+    lines = [*page.statement.lines]
+    while page.statement.next:
+        page = await source.view(Records, "cap_table_records", company, page.statement.day, page.statement.next)
+        lines += page.statement.lines
+    lines.sort(key=lambda line: (line.day, len(line.label), line.label))
+    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+
+
+async def cap_table_with_records(source: Viewer, company: bytes) -> tuple[Viewed[CapTable], tuple[RecordLine, ...]]:
+    """Return ``cap_table_of`` and the lines of ``records_of``."""
+    table = await cap_table_of(source, company)
+    try:
+        return table, (await records_of(source, company)).statement.lines
+    except RequestFailed as error:
+        if error.code != "unknown_view":  # Nodes of earlier releases have no records.
+            raise
+        return table, ()
 
 
 async def vesting_of(source: Viewer, company: bytes, grant: str, day: int = 0) -> Viewed[Vesting]:

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
 from decimal import Decimal
 
-from p2pledger.client.api.cap_table import cap_table_of, chain_of, vesting_of
+from p2pledger.client.api.cap_table import cap_table_with_records, chain_of, vesting_of
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, Vesting
+from p2pledger.primitives.responses.cap_table import CapTable, CertificateLine, RecordLine, Vesting
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +42,34 @@ class Stake:
 
 
 @dataclass(frozen=True, slots=True)
+class CapTableRecord:
+    """A record whose ``kind`` is safe, note, convertible, warrant or stock_vesting, after all splits.
+
+    ``paid`` and ``exercise_price`` are empty, or an amount and a currency. ``details`` is JSON from an import.
+    """
+
+    label: str
+    kind: str
+    holder: str
+    asset: str
+    recorded: date
+    shares: Decimal | None
+    vested: Decimal | None
+    vests_until: date | None
+    awaits: tuple[str, ...]
+    paid: str
+    exercise_price: str
+    expires: date | None
+    terms: str
+    details: str
+
+
+@dataclass(frozen=True, slots=True)
 class Ownership:
-    """A cap table. Its totals omit treasury shares. ``is_complete`` is false while it is imported or certified."""
+    """A cap table. ``is_complete`` is false while it is imported or certified.
+
+    Its totals omit treasury shares, and the SAFEs, notes and warrants among its ``records``.
+    """
 
     company: str
     is_complete: bool
@@ -51,6 +77,7 @@ class Ownership:
     fully_diluted: Decimal
     classes: tuple[ShareClass, ...]
     stakes: tuple[Stake, ...]
+    records: tuple[CapTableRecord, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +126,26 @@ def _name(names: Names, account: bytes) -> str:
     return names.name_of(account) or account.hex()
 
 
-def ownership_of(table: CapTable, names: Names) -> Ownership:
+def _record(line: RecordLine, names: Names) -> CapTableRecord:
+    return CapTableRecord(
+        line.label,
+        line.kind,
+        _name(names, line.holder),
+        asset_text(line.asset) if line.asset else "",
+        _date(line.day),
+        Decimal(line.quantity) if line.quantity else None,
+        Decimal(line.vested) if line.vested else None,
+        _date(line.last_vesting_day) if line.last_vesting_day else None,
+        line.awaits,
+        line.paid,
+        line.exercise_price,
+        _date(line.expiry_day) if line.expiry_day else None,
+        line.terms,
+        line.details,
+    )
+
+
+def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = ()) -> Ownership:
     """Return a cap table by names and decimal amounts."""
     classes = tuple(
         ShareClass(
@@ -126,7 +172,9 @@ def ownership_of(table: CapTable, names: Names) -> Ownership:
         for each in table.stakes
     )
     totals = Decimal(table.outstanding), Decimal(table.fully_diluted)
-    return Ownership(table.name, table.is_complete, *totals, classes, stakes)
+    return Ownership(
+        table.name, table.is_complete, *totals, classes, stakes, tuple(_record(each, names) for each in records)
+    )
 
 
 def certificate_of(line: CertificateLine, names: Names) -> Certificate:
@@ -170,10 +218,10 @@ class CompanyCalls(LedgerBase):
 
     @checked
     async def cap_table(self, company: str) -> Ownership:
-        """Return a company's classes, pools, holders and certificates. ``p2pledger.services.ocf`` has past dates."""
+        """Return a company's classes, pools, holders and records. ``p2pledger.services.ocf`` has past dates."""
         account = await self._account(company, names := await self.names(fresh=True))
-        answer = await self._answered(lambda: cap_table_of(self.client, account))
-        return ownership_of(answer.statement, names)
+        answer, records = await self._answered(lambda: cap_table_with_records(self.client, account))
+        return ownership_of(answer.statement, names, records)
 
     @checked
     async def certificate_chain(self, company: str, label: str) -> list[Certificate]:

@@ -1792,7 +1792,43 @@ static const struct field FIELDS_202_0[] = {
             {FIELD_LIST, 1, 0, 16},
                 {FIELD_TEXT, 0, 1, 64},
 };
-static const struct schema SCHEMAS_202[] = {{FIELDS_202_0, 5, 15, 0}, {NULL, 0, 0, 0}};
+static const struct field FIELDS_202_1[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_TEXT, 0, 0, 100},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 1, 1200},
+    {FIELD_NUMBER, 0, 0, 6},
+    {FIELD_LIST, 14, 0, 128},
+        {FIELD_RECORD, 0, 0, 12},
+            {FIELD_TEXT, 0, 1, 64},
+            {FIELD_NUMBER, 0, 0, 4},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 1, 4294967295u},
+            {FIELD_SWITCH, 0, 0, 0},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_TEXT, 0, 0, 64},
+            {FIELD_NUMBER, 0, 0, 36600},
+            {FIELD_NUMBER, 0, 1, 1500},
+            {FIELD_NUMBER, 0, 0, 31},
+            {FIELD_LIST, 1, 0, 16},
+                {FIELD_TEXT, 0, 1, 64},
+    {FIELD_ASCENDING_LIST, 4, 0, 8},
+        {FIELD_RECORD, 0, 0, 3},
+            {FIELD_NUMBER, 0, 0, 7},
+            {FIELD_NUMBER, 0, 0, 36600},
+            {FIELD_NUMBER, 0, 0, 2},
+};
+static const struct schema SCHEMAS_202[] = {{FIELDS_202_0, 5, 15, 0}, {FIELDS_202_1, 6, 16, 1}, {NULL, 0, 0, 0}};
 
 /* record_vesting */
 static const struct field FIELDS_203_0[] = {
@@ -1844,6 +1880,77 @@ static const struct field FIELDS_207_0[] = {
             {FIELD_BYTES, 0, 32, 32},
 };
 static const struct schema SCHEMAS_207[] = {{FIELDS_207_0, 5, 2, 0}, {NULL, 0, 0, 0}};
+
+/* record_leaver */
+static const struct field FIELDS_208_0[] = {
+    {FIELD_BYTES, 0, 16, 16},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_NUMBER, 0, 0, 7},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_208[] = {{FIELDS_208_0, 6, 5, 0}, {NULL, 0, 0, 0}};
+
+/* add_record */
+static const struct field FIELDS_209_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_NUMBER, 0, 0, 4},
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_TEXT, 0, 0, 48},
+    {FIELD_TEXT, 0, 0, 48},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 0, 1000},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 0, 1200},
+    {FIELD_NUMBER, 0, 1, 1200},
+    {FIELD_NUMBER, 0, 0, 6},
+    {FIELD_LIST, 14, 0, 128},
+        {FIELD_RECORD, 0, 0, 12},
+            {FIELD_TEXT, 0, 1, 64},
+            {FIELD_NUMBER, 0, 0, 4},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_NUMBER, 0, 1, 4294967295u},
+            {FIELD_SWITCH, 0, 0, 0},
+            {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+            {FIELD_NUMBER, 0, 0, 4294967295u},
+            {FIELD_TEXT, 0, 0, 64},
+            {FIELD_NUMBER, 0, 0, 36600},
+            {FIELD_NUMBER, 0, 1, 1500},
+            {FIELD_NUMBER, 0, 0, 31},
+            {FIELD_LIST, 1, 0, 16},
+                {FIELD_TEXT, 0, 1, 64},
+    {FIELD_TEXT, 0, 0, 12000},
+};
+static const struct schema SCHEMAS_209[] = {{FIELDS_209_0, 6, 17, 0}, {NULL, 0, 0, 0}};
+
+/* vest_record */
+static const struct field FIELDS_210_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_TEXT, 0, 0, 64},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 16},
+    {FIELD_NUMBER, 0, 0, 18446744073709551615u},
+    {FIELD_SWITCH, 0, 0, 0},
+};
+static const struct schema SCHEMAS_210[] = {{FIELDS_210_0, 6, 7, 0}, {NULL, 0, 0, 0}};
+
+/* end_record */
+static const struct field FIELDS_211_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 48},
+    {FIELD_NUMBER, 0, 0, 3},
+    {FIELD_LIST, 1, 0, 32},
+        {FIELD_TEXT, 0, 1, 48},
+    {FIELD_TEXT, 0, 0, 48},
+    {FIELD_TEXT, 0, 0, 100},
+    {FIELD_TEXT, 0, 0, 100},
+};
+static const struct schema SCHEMAS_211[] = {{FIELDS_211_0, 6, 7, 0}, {NULL, 0, 0, 0}};
 
 /* call_vote */
 static const struct field FIELDS_212_0[] = {
@@ -2500,6 +2607,10 @@ static const struct schema *const SCHEMAS[] = {
     [205] = SCHEMAS_205,
     [206] = SCHEMAS_206,
     [207] = SCHEMAS_207,
+    [208] = SCHEMAS_208,
+    [209] = SCHEMAS_209,
+    [210] = SCHEMAS_210,
+    [211] = SCHEMAS_211,
     [212] = SCHEMAS_212,
     [213] = SCHEMAS_213,
     [214] = SCHEMAS_214,

@@ -1,4 +1,4 @@
-"""Operations of a company's cap table: share classes, option pools, grants, and the import of its earlier history.
+"""Operations of a company's cap table: share classes, option pools, grants, records, and its imported history.
 
 A *company* is the account that issues its share classes. Days are UTC days. Rules: ``features/cap_table/``.
 """
@@ -12,13 +12,15 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.vesting import MAX_CONDITIONS, Allocation, VestingCondition
 from p2pledger.primitives.schema import fields as f
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Price
-from p2pledger.primitives.schema.forms import OPTIONAL, Operation, within, zero_is
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, since, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 MAX_CLASSES: Final = 32
 MAX_POOLS: Final = 32
 """Of one company."""
 MAX_ENTRY_BYTES: Final = 16_384
+MAX_TERMS_BYTES: Final = 1_000
+MAX_DETAILS_BYTES: Final = 12_000
 MAX_IMPORTED: Final = 32
 """The entries, or holdings, of one operation."""
 
@@ -36,6 +38,66 @@ class GrantKind(IntEnum):
     """a non-qualified stock option"""
     RSU = 3
     """restricted stock units, which have no exercise price"""
+
+
+class LeavingReason(IntEnum):
+    """Why a holder has left the company, as the Open Cap Table Format distinguishes it."""
+
+    ANY = 0
+    """every reason that has no window of its own"""
+    VOLUNTARY_OTHER = 1
+    VOLUNTARY_GOOD_CAUSE = 2
+    VOLUNTARY_RETIREMENT = 3
+    INVOLUNTARY_OTHER = 4
+    INVOLUNTARY_DEATH = 5
+    INVOLUNTARY_DISABILITY = 6
+    INVOLUNTARY_WITH_CAUSE = 7
+
+
+class PeriodUnit(IntEnum):
+    """The unit of an exercise window."""
+
+    DAYS = 0
+    MONTHS = 1
+    YEARS = 2
+
+
+@dataclass(frozen=True, slots=True)
+class ExerciseWindow:
+    """How long a holder can exercise vested options after leaving."""
+
+    reason: LeavingReason
+    """The reason for leaving to which it applies."""
+    period: Annotated[int, within(0, 36_600)]
+    """Its length. With 0 it ends on the day of leaving."""
+    unit: PeriodUnit
+    """The unit of the length."""
+
+
+class RecordKind(IntEnum):
+    """The subject of a record."""
+
+    SAFE = 0
+    """a simple agreement for future equity"""
+    NOTE = 1
+    """a convertible note"""
+    CONVERTIBLE = 2
+    """another convertible security"""
+    WARRANT = 3
+    STOCK_VESTING = 4
+    """the vesting of issued shares, such as those of a founder"""
+
+
+class RecordEnding(IntEnum):
+    """Why a record ends."""
+
+    CANCELLATION = 0
+    """it is repaid, waived or no longer applies"""
+    CONVERSION = 1
+    """it is converted or exercised"""
+    TRANSFER = 2
+    RETRACTION = 3
+    """it was entered by mistake"""
 
 
 _CAP_TABLES: Final = ArticleTerms(3, "issuers keep their cap tables")
@@ -132,6 +194,8 @@ class GrantOptions(Operation):
     """How instalments are rounded to whole shares."""
     conditions: Annotated[tuple[VestingCondition, ...], within(0, MAX_CONDITIONS)] = ()
     """Vesting terms of any other shape."""
+    windows: Annotated[tuple[ExerciseWindow, ...], within(0, len(LeavingReason)), ASCENDING, since(6)] = ()
+    """The exercise windows after the holder leaves, such as `any,90,days`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +264,134 @@ class CancelOptions(Operation):
 
 
 @dataclass(frozen=True, slots=True)
+class RecordLeaver(Operation):
+    """Cancels the unvested options of a holder who leaves today, and starts the exercise window of the vested ones.
+
+    Signed by the issuer.
+    """
+
+    code: ClassVar[int] = 208
+    rules_version: ClassVar[int] = 6
+    article = _CAP_TABLES
+    command = Command("captable leave", "Stop a leaver's vesting, and start the exercise window.")
+    work = Work(30_000)
+    winds_down = True
+
+    asset: AssetName
+    grant: Label
+    """The label of the grant."""
+    reason: LeavingReason
+    """The reason for leaving, which selects the grant's window."""
+    last_day: Annotated[Day, zero_is("window")] = 0
+    """The last day of exercise, instead of the end of the grant's window."""
+    with_holder: bool = False
+    """Whether the holder signs too, which an earlier last day than the grant's terms give needs."""
+
+
+@dataclass(frozen=True, slots=True)
+class AddRecord(Operation):
+    """Adds a SAFE, a note, a warrant or the vesting of issued shares to a cap table. Signed by the company.
+
+    The ledger shows and exports a record, but does not enforce it.
+    """
+
+    code: ClassVar[int] = 209
+    rules_version: ClassVar[int] = 6
+    article = _CAP_TABLES
+    command = Command("captable record", "Record a SAFE, a note, a warrant or a founder's vesting.")
+    work = Work(10_000, per_byte=6)
+
+    company: Account
+    """The issuer of the share classes."""
+    label: Label
+    """A label that no open record has. For vesting shares, that of their certificate."""
+    kind: RecordKind
+    """Its subject."""
+    holder: Account
+    """The investor, or the holder of the certificate."""
+    asset: Annotated[AssetName, OPTIONAL] = b""
+    """The class of the shares, if it exists yet."""
+    quantity: Amount = 0
+    """The shares of a warrant or a certificate."""
+    paid: Annotated[str, within(0, 48)] = ""
+    """The investment, or the purchase price of a warrant, such as `250000 USD`."""
+    exercise_price: Annotated[str, within(0, 48)] = ""
+    """The price of one share under a warrant, such as `1.25 USD`."""
+    expiry_day: Annotated[Day, zero_is("never")] = 0
+    """The last day of a warrant."""
+    terms: Annotated[str, within(0, MAX_TERMS_BYTES)] = ""
+    """The terms of conversion in words, such as the valuation cap and the discount."""
+    start_day: Annotated[Day, zero_is("none")] = 0
+    """The vesting start. Without it `months` count from today, and `conditions` wait until it is recorded."""
+    months: Annotated[int, within(0, 1_200)] = 0
+    """The months over which the shares vest in equal instalments."""
+    cliff_months: Annotated[int, within(0, 1_200)] = 0
+    """The months before which no instalment vests."""
+    every_months: Annotated[int, within(1, 1_200)] = 1
+    """The months between two instalments."""
+    allocation: Allocation = Allocation.CUMULATIVE_ROUND_DOWN
+    """How instalments are rounded to whole shares."""
+    conditions: Annotated[tuple[VestingCondition, ...], within(0, MAX_CONDITIONS)] = ()
+    """Vesting terms of any other shape."""
+    details: Annotated[str, within(0, MAX_DETAILS_BYTES)] = ""
+    """The full terms, which an import brings: a JSON object with fields of the Open Cap Table Format."""
+
+
+@dataclass(frozen=True, slots=True)
+class VestRecord(Operation):
+    """Records a vesting start, an event or an acceleration of a record, or stops its vesting. Signed by the company."""
+
+    code: ClassVar[int] = 210
+    rules_version: ClassVar[int] = 6
+    article = _CAP_TABLES
+    command = Command("captable vest-record", "Advance or stop the vesting of a record.")
+    work = Work(15_000)
+    winds_down = True
+
+    company: Account
+    """The issuer of the share classes."""
+    label: Label
+    """The label of the record."""
+    condition: Annotated[str, within(0, 64)] = ""
+    """The condition with the trigger `start` or `event` that has been met."""
+    day: Annotated[Day, zero_is("today")] = 0
+    """The day on which it was met."""
+    asset: Annotated[AssetName, OPTIONAL] = b""
+    """The class of the record, which an acceleration names."""
+    accelerated: Amount = 0
+    """Instead of a condition: the shares that vest now."""
+    stop: bool = False
+    """Instead of both: whether vesting stops today, because the holder leaves."""
+
+
+@dataclass(frozen=True, slots=True)
+class EndRecord(Operation):
+    """Ends a record. Its successors must exist already, because it issues nothing. Signed by the company."""
+
+    code: ClassVar[int] = 211
+    rules_version: ClassVar[int] = 6
+    article = _CAP_TABLES
+    command = Command("captable end-record", "End a record, such as a SAFE that has converted.")
+    work = Work(10_000, per_byte=50)
+    winds_down = True
+
+    company: Account
+    """The issuer of the share classes."""
+    label: Label
+    """The label of the record."""
+    ending: RecordEnding = RecordEnding.CANCELLATION
+    """Why it ends."""
+    successors: Annotated[tuple[Label, ...], within(0, 32)] = ()
+    """The certificates that a conversion has given, or the records that a transfer has."""
+    balance: Annotated[str, within(0, 48)] = ""
+    """The record of the part that remains with the holder."""
+    trigger: Annotated[str, within(0, 100)] = ""
+    """The trigger of a conversion, by its identifier in the record's details."""
+    reason: Annotated[str, within(0, 100)] = ""
+    """The reason, for the journal."""
+
+
+@dataclass(frozen=True, slots=True)
 class PastEntry:
     """An entry of a company's journal from before it came onto the ledger."""
 
@@ -261,5 +453,9 @@ CAP_TABLE_OPERATIONS: Final = (
     CancelOptions,
     ImportHistory,
     IssueImported,
+    RecordLeaver,
+    AddRecord,
+    VestRecord,
+    EndRecord,
 )
-"""Codes 200 to 207."""
+"""Codes 200 to 211."""

@@ -1,6 +1,6 @@
 """The events in a company's journal, from which its cap table at any date follows.
 
-An event is one of six operations, with its defaults filled in, or one of the four records here. The records are encoded
+An event is one of ten operations, with its defaults filled in, or one of the four records here. The records are encoded
 like operations, but no transaction holds them, so their codes are their own.
 """
 
@@ -14,14 +14,18 @@ from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.cap_table import (
+    AddRecord,
     CancelOptions,
+    EndRecord,
     ExerciseOptions,
     GrantOptions,
     Label,
     PastEntry,
+    RecordLeaver,
     RecordVesting,
     SetOptionPool,
     SetShareClass,
+    VestRecord,
 )
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, operation_name, within
@@ -117,6 +121,10 @@ Event: TypeAlias = (
     | RecordVesting
     | ExerciseOptions
     | CancelOptions
+    | RecordLeaver
+    | AddRecord
+    | VestRecord
+    | EndRecord
 )
 _KINDS: Final[dict[object, type[Event]]] = {kind.code: kind for kind in get_args(Event)}
 
@@ -131,6 +139,7 @@ def decode_event(data: bytes) -> Event:
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _KINDS:
         raise PeerFault("an event is not an array that starts with a known code", code="malformed")
     kind = _KINDS[values[0]]
+    values = kind.complete(values)
     return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
 
 

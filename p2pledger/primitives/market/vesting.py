@@ -180,7 +180,7 @@ def path_of(
         if condition.trigger is Trigger.DAYS:
             day = base + occurrence * condition.length
         else:
-            day = _months_later(base, occurrence * condition.length, condition.day_of_month, start_day or base)
+            day = months_later(base, occurrence * condition.length, condition.day_of_month, start_day or base)
         if day > LAST_DAY:
             raise ValueError("it vests after the year 9999")
         return max(day, today)
@@ -199,7 +199,8 @@ def path_of(
         candidates, left = condition.next, left - each * len(days)
 
 
-def _months_later(day: int, months: int, day_of_month: int, start_day: int) -> int:
+def months_later(day: int, months: int, day_of_month: int, start_day: int) -> int:
+    """Return a day of a later month, or the last one of a shorter month. With 0 it is that of ``start_day``."""
     year, month, _ = map(int, day_text(day).split("-"))
     year, month = divmod(year * 12 + month - 1 + months, 12)
     if year > 9_999:

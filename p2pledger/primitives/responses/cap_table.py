@@ -68,7 +68,7 @@ class CapTable:
 
     ``is_complete`` is false while an import runs, or while the holders of a new class get their first certificates.
     The journal has ``entries``, of which the first are ``imported``, with this ``digest``. With
-    ``has_uncounted_rights``, fully diluted figures leave out imported warrants, convertibles or appreciation rights.
+    ``has_uncounted_rights``, fully diluted figures leave out warrants, convertibles or appreciation rights.
     """
 
     company: bytes
@@ -157,6 +157,41 @@ class Grants:
 
 
 @dataclass(frozen=True, slots=True)
+class RecordLine:
+    """A record on a day, after all splits. ``kind`` is safe, note, convertible, warrant or stock_vesting.
+
+    ``asset``, ``quantity`` and ``vested`` are empty where it names no class or no shares. ``paid`` and
+    ``exercise_price`` have an amount and a currency. ``last_vesting_day`` is that of the last dated instalment, or
+    the day on which vesting ``has_stopped``. ``details`` is JSON with the full terms of an imported record.
+    """
+
+    label: str
+    kind: str
+    holder: bytes
+    asset: bytes
+    day: int
+    quantity: str
+    vested: str
+    last_vesting_day: int
+    has_stopped: bool
+    awaits: tuple[str, ...]
+    paid: str
+    exercise_price: str
+    expiry_day: int
+    terms: str
+    details: str
+
+
+@dataclass(frozen=True, slots=True)
+class Records:
+    """A page of the open records that the reader may see, as of ``day``."""
+
+    day: int
+    lines: tuple[RecordLine, ...]
+    next: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class IssuedLine:
     label: str
     asset: bytes
@@ -169,7 +204,8 @@ class JournalLine:
     """An entry of a company's journal. ``event`` is its exact encoding, and the fields before it describe that.
 
     ``kind`` is an occasion of certificates, or company, share_class, pool, class_split, grant, vesting,
-    option_exercise, option_cancellation or grant_split. ``subject`` names the class, pool or grant.
+    option_exercise, option_cancellation, grant_split, leaver, record or record_end. ``subject`` names the class, pool,
+    grant or record.
     """
 
     number: int

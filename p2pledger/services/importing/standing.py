@@ -84,10 +84,7 @@ class Standing:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
         sponsor = await self._sponsor(sponsor_name, roles)
         key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
-        policy, salt = (
-            Policy.of(key.public_key if key else bytes.fromhex(public_key)),
-            salt_of("party", market.skeleton(name)),
-        )
+        policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), self.salt(name)
         opener = market.own[0]
         account = account_opened(opener, salt, policy.values())
         numbers = tuple(sorted(RoleNumber[role.name] for role in roles))
@@ -96,6 +93,10 @@ class Standing:
         self._registrations.append(Job(row, salt, (registration,), (sponsor, account), (sponsor,)))
         market.add_party(DirectoryLine(account, name, tuple(roles), lei, country, account), key)
         return market.listed.add(account)
+
+    def salt(self, name: str) -> bytes:
+        """Return the salt of a new party's account."""
+        return salt_of("party", self._market.skeleton(name))
 
     async def _sponsor(self, name: str, roles: Sequence[Role]) -> bytes:
         market = self._market

@@ -2,46 +2,46 @@
 
 OCF 1.2 has no consolidation, so certificates that end together each get a transaction that names the same successors.
 It also leaves open how options follow a split: a grant is written as it was made, and an import splits it again.
+What it has no field for, such as the day on which a holder left, is a ``Remark`` in the comments of the issuance.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import partial
+from itertools import count
 from pathlib import Path
 from typing import Any, assert_never
 
 from p2pledger.client.api.cap_table import journal_of
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.paging import all_pages
+from p2pledger.market.features.cap_table import records
 from p2pledger.market.features.cap_table.classes import pools_of
 from p2pledger.market.features.cap_table.grants import open_grant
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
-from p2pledger.primitives.market.cap_table import GrantKind
+from p2pledger.primitives.market.cap_table import GrantKind, LeavingReason, RecordEnding, RecordKind
 from p2pledger.primitives.market.cap_table_events import Occasion
-from p2pledger.primitives.market.vesting import Trigger
+from p2pledger.primitives.market.vesting import LAST_DAY, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.cap_table import CapTable, JournalLine
 from p2pledger.primitives.responses.views import DirectoryLine
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import price_text
+from p2pledger.services.ocf.options import REASONS
 from p2pledger.services.ocf.package import files_of, write_files
+from p2pledger.services.ocf.records import CONVERTIBLES, ENDINGS
 from p2pledger.services.ocf.replay import Replay
 from p2pledger.services.ocf.stock import OCCASIONS, QUANTITY_FIELDS
-from p2pledger.services.ocf.terms import (
-    DECIMALS_COMMENT,
-    NO_CURRENCY,
-    RECORDED_COMMENT,
-    UNCOUNTED_COMMENT,
-    monetary,
-    written_condition,
-)
+from p2pledger.services.ocf.terms import NO_CURRENCY, Remark, monetary, remaining, written_condition
+from p2pledger.services.ocf.triggers import UNSTATED, written_details
 
 Json = dict[str, Any]
 
@@ -96,9 +96,15 @@ class _Export:
         self._terms: dict[object, Json] = {}
         self._transactions: list[Json] = []
         self._certificates: dict[str, events.NewCertificate] = {}
-        self._grants: dict[str, str] = {}
+        self._issuances: dict[str, Json] = {}
+        self._grants: dict[str, Json] = {}
+        self._records: dict[str, Json] = {}
+        """The issuances of certificates, grants and open records, by label."""
+        self._vesting_under = defaultdict[str, list[str]](list)
+        """By certificate: the records whose unvested shares it holds."""
         self._splits: dict[bytes, Json] = {}
         self._exercise: Json = {}
+        self._numbers = count(1)
 
     def items(self) -> dict[str, list[Json]]:
         kinds = ("stakeholders", "stock_classes", "stock_plans", "vesting_terms")
@@ -109,13 +115,13 @@ class _Export:
         }
 
     def _text(self, asset: bytes, units: int) -> str:
-        text = exact_text(Fraction(units, 10 ** self._decimals[asset]))
+        text = exact_text(Fraction(units, 10 ** self._decimals.get(asset, 0)))
         if len(text.partition(".")[2]) > 10:
             raise InvalidInput(f"OCF has ten decimals, too few for {text} {asset_text(asset)}", code="bad_ocf")
         return text
 
     def _add(self, kind: str, day: int = 0, /, **fields: Any) -> Json:
-        identity = {"id": f"tx-{len(self._transactions) + 1}", "object_type": kind}
+        identity = {"id": f"tx-{next(self._numbers)}", "object_type": kind}
         self._transactions.append({**identity, "date": day_text(day or self._replay.day), **fields})
         return self._transactions[-1]
 
@@ -143,7 +149,7 @@ class _Export:
                     legal_name=event.name, formation_date=event.formed, country_of_formation=event.country
                 )
                 if event.has_uncounted_rights:
-                    self.issuer.setdefault("comments", [UNCOUNTED_COMMENT + day_text(line.day)])
+                    self.issuer.setdefault("comments", [Remark.UNCOUNTED + day_text(line.day)])
             case events.Certificates():
                 self._change(event)
             case events.Split():
@@ -160,6 +166,14 @@ class _Export:
                 self._grant(event, f"grant-{line.number}")
             case operations.RecordVesting() | operations.ExerciseOptions() | operations.CancelOptions():
                 self._of_grant(event)
+            case operations.RecordLeaver():
+                self._leave(event)
+            case operations.AddRecord():
+                self._add_record(event, f"record-{line.number}")
+            case operations.VestRecord():
+                self._vest_record(event)
+            case operations.EndRecord():
+                self._end_record(event)
             case _:
                 assert_never(event)
         self._replay.apply(event)
@@ -170,7 +184,7 @@ class _Export:
 
     def _issue(self, certificate: events.NewCertificate, note: str = "") -> str:
         self._certificates[certificate.label] = certificate
-        self._add(
+        self._issuances[certificate.label] = self._add(
             "TX_STOCK_ISSUANCE",
             security_id=f"stock-{certificate.label}",
             custom_id=certificate.label,
@@ -208,6 +222,7 @@ class _Export:
                 fields["split_transaction_id"] = self._splits[source.asset]["id"]
         for each in event.issued:
             self._issue(each, event.note if occasion is Occasion.ISSUE else "")
+        self._pass_vesting(event)
         if occasion is Occasion.EXERCISE and self._exercise:
             self._exercise["resulting_security_ids"], self._exercise = results, {}
 
@@ -225,7 +240,7 @@ class _Export:
             before, item = terms, self._classes.setdefault(asset, {"id": identifier, "object_type": "STOCK_CLASS"})
             item["initial_shares_authorized"] = self._text(asset, terms.authorised) if terms.authorised else "UNLIMITED"
             item["board_approval_date"] = day_text(self._replay.day)
-            item["comments"] = [f"{DECIMALS_COMMENT}{min(10, self._decimals[asset])}"]
+            item["comments"] = [f"{Remark.DECIMALS}{min(10, self._decimals[asset])}"]
         else:
             before = self._replay.journal.share_class(asset).terms
         item.update(name=terms.name, default_id_prefix=f"{terms.prefix}-", seniority=terms.seniority)
@@ -266,29 +281,38 @@ class _Export:
             )
 
     def _grant(self, terms: operations.GrantOptions, security: str) -> None:
-        self._grants[terms.grant], text = security, partial(self._text, terms.asset)
-        fields = self._add(
+        windows = {each.reason: each for each in terms.windows}
+        fields = self._grants[terms.grant] = self._add(
             "TX_EQUITY_COMPENSATION_ISSUANCE",
             security_id=security,
             custom_id=terms.grant,
             stakeholder_id=self._stakeholder(terms.holder),
             stock_class_id=asset_text(terms.asset),
             compensation_type=terms.kind.name,
-            quantity=text(terms.quantity),
+            quantity=self._text(terms.asset, terms.quantity),
             expiration_date=day_text(terms.expiry_day) if terms.expiry_day else None,
             security_law_exemptions=[],
-            termination_exercise_windows=[],
+            termination_exercise_windows=[
+                {"reason": name, "period": window.period, "period_type": window.unit.name}
+                for name, reason in REASONS.items()
+                if (window := windows.get(reason) or windows.get(LeavingReason.ANY))
+            ],
         )
         if terms.kind is not GrantKind.RSU:
             fields["exercise_price"] = monetary(f"{price_text(terms.price)} {terms.money[:3].decode() or NO_CURRENCY}")
         if terms.pool:
             fields["stock_plan_id"] = self._plans[terms.pool]["id"]
+        self._schedule(fields, terms, f"grant {terms.grant}")
+
+    def _schedule(self, fields: Json, terms: operations.GrantOptions | operations.AddRecord, title: str) -> None:
+        """Add the vesting terms and the vesting start of an issuance."""
+        security, text = fields["security_id"], partial(self._text, terms.asset)
         if terms.conditions:
             name = f"vesting-{len(self._terms) + 1}"
             item = {"id": name, "object_type": "VESTING_TERMS", "name": name, "allocation_type": terms.allocation.name}
             conditions = [written_condition(each, text) for each in terms.conditions]
-            item = {**item, "description": f"First used by grant {terms.grant}"}
-            key = terms.conditions, terms.allocation, self._decimals[terms.asset]
+            item = {**item, "description": f"First used by {title}"}
+            key = terms.conditions, terms.allocation, self._decimals.get(terms.asset, 0)
             fields["vesting_terms_id"] = self._terms.setdefault(key, {**item, "vesting_conditions": conditions})["id"]
         if terms.start_day:
             start = next(each.name for each in terms.conditions if each.trigger is Trigger.START)
@@ -298,7 +322,13 @@ class _Export:
         self, event: operations.RecordVesting | operations.ExerciseOptions | operations.CancelOptions
     ) -> None:
         terms = open_grant(self._replay.books, event.asset, event.grant).terms
-        add, text = partial(self._add, security_id=self._grants[event.grant]), partial(self._text, event.asset)
+        security, is_cancellation = (
+            self._grants[event.grant]["security_id"],
+            isinstance(event, operations.CancelOptions),
+        )
+        if terms.expiry_day and self._replay.day > terms.expiry_day + is_cancellation:
+            self._remark(self._grants[event.grant], Remark.EXTENDED)
+        add, text = partial(self._add, security_id=security), partial(self._text, event.asset)
         if isinstance(event, operations.CancelOptions):
             add("TX_EQUITY_COMPENSATION_CANCELLATION", quantity=text(event.quantity), reason_text=event.reason)
         elif isinstance(event, operations.ExerciseOptions):
@@ -306,11 +336,132 @@ class _Export:
             self._exercise = add(kind, quantity=text(event.quantity), resulting_security_ids=[])
             if terms.kind is GrantKind.RSU:
                 self._exercise.update(settlement_date=self._exercise["date"], release_price=monetary(""))
-        elif event.accelerated:
-            add("TX_VESTING_ACCELERATION", quantity=text(event.accelerated), reason_text="")
+        else:
+            self._vest(security, terms, event)
+
+    def _vest(
+        self,
+        security: str,
+        terms: operations.GrantOptions | operations.AddRecord,
+        event: operations.RecordVesting | operations.VestRecord,
+    ) -> None:
+        add = partial(self._add, security_id=security)
+        if event.accelerated:
+            add("TX_VESTING_ACCELERATION", quantity=self._text(terms.asset, event.accelerated), reason_text="")
         else:
             is_start = any(each.name == event.condition and each.trigger is Trigger.START for each in terms.conditions)
             kind = "TX_VESTING_START" if is_start else "TX_VESTING_EVENT"
             fields = add(kind, event.day, vesting_condition_id=event.condition)
             if is_start or event.day != self._replay.day:
-                fields["comments"] = [RECORDED_COMMENT + day_text(self._replay.day)]
+                self._remark(fields, Remark.RECORDED)
+
+    def _remark(self, fields: Json, remark: Remark, more: str = "") -> None:
+        text = remark + day_text(self._replay.day) + more if remark.endswith(": ") else str(remark)
+        if text not in fields.setdefault("comments", []) or remark is Remark.EXPIRY:
+            fields["comments"].append(text)
+
+    def _leave(self, event: operations.RecordLeaver) -> None:
+        """The grant states the end of the window, so that every reader of the package lets it expire then."""
+        fields = self._grants[event.grant]
+        self._remark(fields, Remark.EXPIRY, f" {fields['expiration_date'] or day_text(LAST_DAY)}")
+        fields["expiration_date"] = day_text(event.last_day) if event.last_day else None
+
+    def _row(self, label: str) -> records.RecordRow:
+        row = records.record_of(self._replay.books, self._replay.company, label)
+        assert row is not None, "the journal names only open records"
+        return row
+
+    def _add_record(self, terms: operations.AddRecord, security: str) -> None:
+        add = partial(self._add, security_id=security, custom_id=terms.label, security_law_exemptions=[])
+        holder = self._stakeholder(terms.holder)
+        if terms.kind is RecordKind.STOCK_VESTING:
+            fields = self._restricted(terms.label)
+        elif terms.kind is RecordKind.WARRANT:
+            fields = add("TX_WARRANT_ISSUANCE", stakeholder_id=holder, purchase_price=monetary(terms.paid))
+            fields |= written_details(terms)
+            fields |= {"quantity": self._text(terms.asset, terms.quantity)} if terms.quantity else {}
+            fields |= {"exercise_price": monetary(terms.exercise_price)} if terms.exercise_price else {}
+            fields |= {"warrant_expiration_date": day_text(terms.expiry_day)} if terms.expiry_day else {}
+        else:
+            fields = add("TX_CONVERTIBLE_ISSUANCE", stakeholder_id=holder, investment_amount=monetary(terms.paid))
+            fields["convertible_type"] = next(name for name, kind in CONVERTIBLES.items() if kind is terms.kind)
+            fields |= written_details(terms)
+        self._records[terms.label] = fields
+        self._schedule(fields, terms, terms.label)
+
+    def _restricted(self, label: str) -> Json:
+        """Return the issuance of a certificate that gets vesting terms. It can state only its newest ones."""
+        fields = self._issuances[label]
+        fields.pop("vestings", None)
+        if fields.pop("comments", None):
+            self._transactions = [
+                each
+                for each in self._transactions
+                if not each["object_type"].startswith("TX_VESTING") or each["security_id"] != fields["security_id"]
+            ]
+        if fields["date"] != day_text(self._replay.day):
+            self._remark(fields, Remark.RECORDED)
+        if label not in self._vesting_under[label]:
+            self._vesting_under[label].append(label)
+        return fields
+
+    def _pass_vesting(self, event: events.Certificates) -> None:
+        """A record outlives its certificate. The holder's next one lists the instalments that are left."""
+        books, today, heirs = self._replay.books, self._replay.day, dict[str, events.NewCertificate]()
+        for label in [
+            each for ended in event.ended for each in self._vesting_under.pop(ended, ()) if each in self._records
+        ]:
+            self._remark(self._records[label], Remark.OUTLIVES)
+            terms = self._row(label).terms
+            for heir in [each for each in event.issued if (each.holder, each.asset) == (terms.holder, terms.asset)][
+                -1:
+            ]:
+                self._vesting_under[heir.label].append(label)
+                heirs[heir.label] = heir
+        for heir in heirs.values():
+            rows = [(row, records.as_grant(books, row)) for row in map(self._row, self._vesting_under[heir.label])]
+            left = min(heir.quantity, sum(grant.quantity - records.vested(books, row, today) for row, grant in rows))
+            later = [
+                each for row, grant in rows if not row.stop_day for each in remaining(grant, today) if each.day > today
+            ]
+            vestings = [(today, heir.quantity - left)]
+            for day, units in sorted(later, reverse=True):
+                if units := min(units, left):
+                    vestings.append((day, units))
+                    left -= units
+            fields = self._issuances[heir.label]
+            fields["vestings"] = [
+                {"date": day_text(day), "amount": self._text(heir.asset, units)} for day, units in sorted(vestings)
+            ]
+            self._remark(fields, Remark.INHERITED)
+
+    def _vest_record(self, event: operations.VestRecord) -> None:
+        if event.stop:
+            self._remark(self._records[event.label], Remark.STOPPED)
+        else:
+            self._vest(self._records[event.label]["security_id"], self._row(event.label).terms, event)
+
+    def _end_record(self, event: operations.EndRecord) -> None:
+        books, row, issuance = self._replay.books, self._row(event.label), self._records.pop(event.label)
+        if row.terms.kind is RecordKind.STOCK_VESTING:
+            return self._remark(issuance, Remark.RELEASED)
+        prefix, ending = issuance["object_type"].removesuffix("ISSUANCE"), event.ending
+        kind = next(kind for kind, each in ENDINGS.items() if each is ending and kind.startswith(prefix))
+        fields, is_warrant = self._add(kind, security_id=issuance["security_id"]), row.terms.kind is RecordKind.WARRANT
+        size, currency = records.size_of(books, row)
+        if event.balance:
+            fields["balance_security_id"] = self._records[event.balance]["security_id"]
+            size -= records.size_of(books, self._row(event.balance))[0]
+        if ending is RecordEnding.CONVERSION:
+            triggers = issuance["exercise_triggers" if is_warrant else "conversion_triggers"]
+            only = triggers[0].get("trigger_id") if len(triggers) == 1 else None
+            fields["trigger_id"] = event.trigger or only or UNSTATED
+            fields["resulting_security_ids"] = [f"stock-{each}" for each in event.successors]
+        elif ending is not RecordEnding.RETRACTION:
+            part = exact_text(size)
+            fields |= {"quantity": part} if is_warrant else {"amount": monetary(currency and f"{part} {currency}")}
+        if ending is RecordEnding.TRANSFER:
+            fields["resulting_security_ids"] = [self._records[each]["security_id"] for each in event.successors]
+        elif not (is_warrant and ending is RecordEnding.CONVERSION):
+            fields["reason_text"] = event.reason
+        return None

@@ -20,6 +20,7 @@ from p2pledger.client.api.cap_table import cap_table_of
 from p2pledger.client.api.client import ConnectionLost, Outcome, RequestFailed, TimedOut
 from p2pledger.engine.rpc.arguments import same_arguments
 from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.cap_table import (
     MAX_ENTRY_BYTES,
@@ -31,13 +32,13 @@ from p2pledger.primitives.market.cap_table import (
 )
 from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, chained
 from p2pledger.primitives.market.lookalikes import skeleton
-from p2pledger.primitives.market.vesting import LAST_DAY
-from p2pledger.primitives.names import AssetKind, asset_id, asset_text, isin_is_valid
+from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.cap_table import CapTable
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.run import exclusive
-from p2pledger.services.importing.sending import Job, Sender, refusal
+from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
 from p2pledger.services.importing.staging import Progress, Row, Staging, State
 from p2pledger.services.importing.standing import Standing
 from p2pledger.services.ocf.package import Item, Package, read_package
@@ -82,28 +83,44 @@ async def import_package(
     node: str = "",
     timeout_s: float = 60.0,
     progress: Progress = lambda stage, done, total: None,
+    same_parties: bool = False,
+    ignored_fields: Sequence[str] = (),
 ) -> Report:
     """Import an OCF package into the network of a cluster's or an institution's ``directory``, with the keys there.
 
     The issuer and the stakeholders become parties under their legal names, or under ``company`` and the names that
     ``parties`` gives to their ids. New ones get keys in the directory. Each class becomes an asset in ``register``,
     under the ISIN that ``isins`` gives to its id, or a made-up one. ``money`` names the assets in which exercise prices
-    are paid. Raises InvalidInput before anything is sent. After any other error, calling it again continues the import.
+    are paid. A party that exists already gets a stakeholder's securities only if ``parties`` names it, or with
+    ``same_parties``. ``ignored_fields`` are fields outside the standard that only describe.
+
+    Raises InvalidInput before anything is sent; if there are several errors, it has them all in ``errors``. After any
+    other error, calling it again continues the import.
     """
-    package = await trio.to_thread.run_sync(read_package, Path(path))
-    outline = await trio.to_thread.run_sync(translate, package, _placeholders(), LAST_DAY)
-    package = await trio.to_thread.run_sync(read_package, Path(path))  # Without the notes of that trial.
+    await trio.to_thread.run_sync(read_package, Path(path))  # An unreadable package needs no network.
+    choices = _Choices(company, register, parties or {}, isins or {}, money, same_parties, ignored_fields, node)
     async with exclusive(Path(directory), progress):
         remote = Remote(Path(directory))
         try:
             async with remote.connect(node=node) as client:
-                market = Market(remote, client)
-                await market.load()
-                with Staging() as staging:
-                    sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
-                    run = _Run(package, market, staging, sender, progress)
-                    await run.stage(outline, company, register, parties or {}, isins or {})
-                    return await run.enter(money, node)
+
+                async def run(rules_version: int) -> Report:
+                    market = Market(remote, client)
+                    await market.load()
+                    with Staging() as staging:
+                        sender = Sender(market, staging, is_dry_run=dry_run, timeout_s=timeout_s)
+                        package = await trio.to_thread.run_sync(read_package, Path(path))
+                        steps = _Run(package, choices, market, staging, sender, progress)
+                        await steps.check(Path(path), min(rules_version, market.rules_version))
+                        return await steps.enter(min(rules_version, market.rules_version))
+
+                try:
+                    return await run(NEWEST_RULES)
+                except _OtherHistory as error:
+                    try:  # It may have begun before the network could keep records.
+                        return await run(ImportHistory.rules_version)
+                    except InvalidInput:
+                        raise error from None
         except (TimedOut, ConnectionLost) as error:
             error.hint = _AGAIN
             raise
@@ -115,15 +132,6 @@ def import_package_sync(path: str | Path, directory: str | Path, **options: Any)
     return trio.run(partial(import_package, path, directory, **options))
 
 
-def _placeholders() -> Identities:
-    return Identities(
-        bytes(32),
-        lambda name: sha256(name.encode()).digest(),
-        lambda name: asset_id(f"{made_up_isin('', name)}@OCF"),
-        lambda currency: asset_id(f"{currency}@OCF"),
-    )
-
-
 def made_up_isin(company: str, share_class: str) -> str:
     """Return an ISIN of the user-assigned country ZZ. It must never change: an import would not find its classes."""
     digest = sha256(f"{skeleton(company)}\0{share_class}".encode()).digest()
@@ -131,10 +139,39 @@ def made_up_isin(company: str, share_class: str) -> str:
     return next(isin for digit in "0123456789" if isin_is_valid(isin := body + digit))
 
 
+class _OtherHistory(InvalidInput):
+    code = "bad_history"
+
+
+@dataclass(frozen=True, slots=True)
+class _Choices:
+    """Arguments of ``import_package``."""
+
+    company: str
+    register: str
+    parties: Mapping[str, str]
+    isins: Mapping[str, str]
+    money: Sequence[str]
+    same_parties: bool
+    ignored_fields: Sequence[str]
+    node: str
+
+
+class _Standing(Standing):
+    """The account of a new party also follows from the company, so that a later run recognises it as its own."""
+
+    company = ""
+
+    def salt(self, name: str) -> bytes:
+        return salt_of("stakeholder", self.company, super().salt(name))
+
+
 class _Run:
-    def __init__(self, package: Package, market: Market, staging: Staging, sender: Sender, progress: Progress) -> None:
+    def __init__(
+        self, package: Package, choices: _Choices, market: Market, staging: Staging, sender: Sender, progress: Progress
+    ) -> None:
         self._package, self._market, self._staging, self._sender = package, market, staging, sender
-        self._progress, self._standing = progress, Standing(market, staging)
+        self._choices, self._progress, self._standing = choices, progress, _Standing(market, staging)
         self._company, self._register = "", ""
         self._names: dict[str, str] = {}
         self._assets: dict[str, bytes] = {}
@@ -144,21 +181,49 @@ class _Run:
         self._staging.add(table, self._staging.add_source(item.file), len(self._origins), cells)
         self._origins.append(item)
 
-    def _raise_problem(self, hint: str) -> None:
+    def _raise_problems(self, hint: str) -> None:
         for problem in self._staging.problems():
-            raise self._origins[problem.row].error(f"{problem.column}: {problem.cause}".lstrip(": "), hint=hint)
+            what = f"{problem.column}: {problem.cause}".lstrip(": ")
+            self._package.refuse(self._origins[problem.row].error(what, hint=hint))
+        self._package.raise_errors()
 
-    async def stage(
-        self, outline: Plan, company: str, register: str, parties: Mapping[str, str], isins: Mapping[str, str]
-    ) -> None:
-        """Check the parties and assets against the ledger, without writing."""
-        market, issuer = self._market, self._package.issuer
-        stakeholders, classes = self._package.by_id("stakeholders"), self._package.by_id("stock_classes")
-        for what, given, known in (("stakeholder", parties, stakeholders), ("class", isins, classes)):
-            for identifier in given.keys() - known.keys():
-                raise InvalidInput(f"the package has no {what} with the id {identifier}", code="usage")
+    async def _translate(self, package: Package, identities: Identities, rules_version: int) -> Plan:
+        today, ignored = self._market.now_ms // DAY_MS, self._choices.ignored_fields
+        return await trio.to_thread.run_sync(translate, package, identities, today, rules_version, ignored)
+
+    async def check(self, path: Path, rules_version: int) -> None:
+        """Raise all errors of the package, its parties and its assets together.
+
+        A trial with made-up accounts tells which stakeholders need a party.
+        """
+        market, package = self._market, self._package
         if not ImportHistory.exists_in(market.rules_version):
             raise InvalidInput(f"cap tables need rules version {ImportHistory.rules_version}", code="needs_newer_rules")
+        trial = await trio.to_thread.run_sync(read_package, path)
+        identities = Identities(
+            bytes(32),
+            lambda name: sha256(name.encode()).digest(),
+            lambda name: asset_id(f"{made_up_isin('', name)}@OCF"),
+            self._money,
+        )
+        outline = await self._translate(trial, identities, rules_version)
+        package.errors |= trial.errors
+        for asset in map(asset_id, self._choices.money):
+            if asset not in market.assets or market.assets[asset].kind != AssetKind.MONEY:
+                package.refuse(InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset"))
+        with package.attempt():
+            await self._stage(outline)
+        self._raise_problems("--company, --party, --register and --isin choose other names")
+
+    async def _stage(self, outline: Plan) -> None:
+        """Check the parties and assets against the ledger, without writing."""
+        market, package, issuer = self._market, self._package, self._package.issuer
+        company, register = self._choices.company, self._choices.register
+        parties, isins = self._choices.parties, self._choices.isins
+        stakeholders, classes = package.by_id("stakeholders"), package.by_id("stock_classes")
+        for what, given, known in (("stakeholder", parties, stakeholders), ("class", isins, classes)):
+            for identifier in sorted(given.keys() - known.keys()):
+                package.refuse(InvalidInput(f"the package has no {what} with the id {identifier}", code="usage"))
         if not market.own:
             hint = "Put the key file of a registered party into keys/"
             raise InvalidInput("no party's keys are here", where=str(market.remote.directory), hint=hint, code="no_key")
@@ -168,31 +233,46 @@ class _Run:
             what = f"there is no register {register}" if register else "the key of no register's keeper is here"
             raise InvalidInput(what, hint=f"Give --register {' or '.join(market.keepers)}", code="usage")
         self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
-        taken = {skeleton(self._company)}
+        self._standing.company, taken = skeleton(self._company), {market.skeleton(self._company)}
+        # The digest of a finished import shows that its parties are the same.
+        account = market.find_party(self._company)
+        table = await self._table(account) if account and market.keys_of(account) else None
+        is_confirmed = self._choices.same_parties or (table is not None and table.is_live)
         for identifier in outline.holders:
-            item = stakeholders[identifier]
-            name = item.part("name").text("legal_name")
-            if skeleton(name) in taken and identifier not in parties:
-                name = f"{name} ({identifier})"
-                self._package.warnings.add("two stakeholders have one name, so one becomes", name)
-            name = parties.get(identifier, name)
-            if skeleton(name) in taken and not market.find_party(name):
-                self._names[identifier] = name
-            else:
-                self._names[identifier] = await self._party(
-                    item, name, f"--party {identifier}=NAME", identifier in parties
-                )
-            taken.add(skeleton(name))
+            with package.attempt():
+                item = stakeholders[identifier]
+                name = item.part("name").text("legal_name")
+                if market.skeleton(name) in taken and identifier not in parties:
+                    name = f"{name} ({identifier})"
+                    package.warnings.add("two stakeholders have one name, so one becomes", name)
+                name, option = parties.get(identifier, name), f"--party {identifier}=NAME"
+                if market.skeleton(name) in taken and not market.find_party(name):
+                    self._names[identifier] = name
+                else:
+                    self._names[identifier] = await self._party(item, name, option, identifier in parties)
+                taken.add(market.skeleton(name))
+                if not is_confirmed and identifier not in parties:
+                    self._require_no_namesake(item, name, option)
         for identifier, item in classes.items():
-            isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
-            if not isin_is_valid(isin):
-                raise InvalidInput(f"{isin} is no ISIN with its check digit", code="usage")
-            decimals = str(outline.decimals[identifier])
-            self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
-            name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
-            self._add("instruments", item, isin, self._register, name, self._company, decimals)
+            with package.attempt():
+                isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
+                if not isin_is_valid(isin):
+                    raise InvalidInput(f"{isin} is no ISIN with its check digit", code="usage")
+                decimals = str(outline.decimals[identifier])
+                self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
+                name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
+                self._add("instruments", item, isin, self._register, name, self._company, decimals)
         await self._standing.check()
-        self._raise_problem("--company, --party, --register and --isin choose other names")
+
+    def _require_no_namesake(self, item: Item, name: str, option: str) -> None:
+        """A name identifies nobody. The party must be from an earlier run, or the account that an export names."""
+        market = self._market
+        if (account := market.find_party(name)) is None or account.hex() == item.id:
+            return
+        salt, policies = self._standing.salt(name), [Policy.of(each.public_key) for each in market.keys_of(account)]
+        if not any(account == account_opened(by, salt, each.values()) for by in market.own for each in policies):
+            hint = f"Confirm it, or choose a new name, with {option}. --same-parties confirms all"
+            raise item.error(f"the ledger has a party {name}, who may be a namesake", hint=hint, code="name_taken")
 
     async def _party(self, item: Item, name: str, option: str, is_chosen: bool) -> str:
         """Anybody can register a name, so a namesake gets shares only if its key is here or the user has chosen it."""
@@ -207,8 +287,8 @@ class _Run:
             raise item.error(f"the ledger has a party {name}, whose key is not here", hint=hint, code="name_taken")
         return market.name(account)
 
-    def _money(self, chosen: Sequence[bytes], currency: str) -> bytes:
-        market = self._market
+    def _money(self, currency: str) -> bytes:
+        market, chosen = self._market, [asset_id(each) for each in self._choices.money]
         known = [each for each in market.namesakes(currency) if market.assets[each].kind == AssetKind.MONEY]
         if len(found := [each for each in known if each in chosen] or known) == 1:
             return found[0]
@@ -219,23 +299,19 @@ class _Run:
         self._package.warnings.add(what, currency)
         return currency.encode().ljust(16, b"\0")
 
-    async def enter(self, money: Sequence[str], node: str) -> Report:
+    async def enter(self, rules_version: int) -> Report:
         market, package, sender = self._market, self._package, self._sender
-        chosen = [asset_id(each) for each in money]
-        for asset in chosen:
-            if asset not in market.assets or market.assets[asset].kind != AssetKind.MONEY:
-                raise InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset")
         company = await market.account("company", self._company)
         if not market.keys_of(company):
             raise InvalidInput(
                 f"the key of {self._company} is not here", where=str(market.remote.directory), code="no_key"
             )
         accounts = {identifier: await market.account("name", name) for identifier, name in self._names.items()}
-        identities = Identities(company, accounts.__getitem__, self._assets.__getitem__, partial(self._money, chosen))
+        identities = Identities(company, accounts.__getitem__, self._assets.__getitem__, self._money)
         self._progress("checking", 0, 0)
-        plan = await trio.to_thread.run_sync(translate, package, identities, market.now_ms // DAY_MS)
-        package.note_unread()
-        table = await self._table(company, node)
+        plan = await self._translate(package, identities, rules_version)
+        package.raise_errors()
+        table = await self._table(company)
         if table is None:
             for asset in self._assets.values():
                 if market.assets[asset].issued > market.assets[asset].redeemed:
@@ -243,13 +319,13 @@ class _Run:
         done = self._entered(plan, table)
         await sender.load()
         await self._standing.enter(sender)
-        self._raise_problem(_AGAIN)
+        self._raise_problems(_AGAIN)
         is_ready = not sender.is_dry_run and not market.absent
         if is_ready:
             for first, entries in _batches(plan.entries, done):
                 await self._send(company, ImportHistory(company, first + 1, entries))
                 self._progress("entering the history", first + len(entries), len(plan.entries))
-            for holdings in _unissued(await self._table(company, node)):
+            for holdings in _unissued(await self._table(company)):
                 await self._send(company, IssueImported(company, holdings))
         return Report(
             self._company,
@@ -264,7 +340,7 @@ class _Run:
             sender.drafts,
         )
 
-    async def _table(self, company: bytes, node: str) -> CapTable | None:
+    async def _table(self, company: bytes) -> CapTable | None:
         """It reads as the company, which sees all stakes in a closed network too."""
         market = self._market
         if company in market.absent:
@@ -272,7 +348,7 @@ class _Run:
         try:
             if market.reads_all:
                 return (await cap_table_of(market.client, company)).statement
-            async with Remote(market.remote.directory).connect(self._company, node) as client:
+            async with Remote(market.remote.directory).connect(self._company, self._choices.node) as client:
                 return (await cap_table_of(client, company)).statement
         except RequestFailed as error:
             if error.code != "unknown_company":
@@ -286,7 +362,7 @@ class _Run:
         digest = reduce(chained, plan.entries[: table.imported], b"")
         if digest != table.digest or (table.is_live and table.imported < plan.stated):
             hint = "A cap table is imported once. Give --company NAME to import this one as another company"
-            raise InvalidInput(f"{self._company} has another history on the ledger", hint=hint, code="bad_history")
+            raise _OtherHistory(f"{self._company} has another history on the ledger", hint=hint)
         return len(plan.entries) if table.is_live else table.imported
 
     async def _send(self, company: bytes, operation: Operation) -> None:

@@ -1,57 +1,76 @@
 """Translates the transactions of equity compensation.
 
 A grant keeps its ``security_id`` through exercises, and through cancellations without a balance. A balance or a
-transfer ends it, and its successors are grants of their own.
+transfer ends it, and its successors are grants of their own. When a holder leaves, the unvested options are
+forfeited at once, so a later cancellation of them changes nothing.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from dataclasses import replace
 from fractions import Fraction
 from heapq import heappop, heappush
-from math import ceil
 from typing import Final
 
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.features.cap_table.grants import EXPIRED
+from p2pledger.market.features.cap_table.leavers import forfeiture, window_end
+from p2pledger.market.features.cap_table.views import awaited
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
+from p2pledger.primitives.market.cap_table import (
+    CancelOptions,
+    ExerciseOptions,
+    ExerciseWindow,
+    GrantKind,
+    GrantOptions,
+    LeavingReason,
+    PeriodUnit,
+    RecordLeaver,
+    RecordVesting,
+)
 from p2pledger.primitives.market.cap_table_events import GrantSplit
-from p2pledger.primitives.market.vesting import LAST_DAY, Allocation, Trigger
+from p2pledger.primitives.market.vesting import LAST_DAY, Allocation
 from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.services.ocf.package import Item
+from p2pledger.services.ocf.pools import Pools
 from p2pledger.services.ocf.recorder import Recorder, not_adding_up, referenced
+from p2pledger.services.ocf.schedules import Schedules, met_condition
 from p2pledger.services.ocf.stock import Stock
 from p2pledger.services.ocf.terms import (
     NO_CURRENCY,
+    Remark,
+    chain_of,
     clipped,
-    condition_name,
     money_of,
-    read_terms,
-    read_vestings,
+    remaining,
+    remarked_day,
     units_of,
 )
 
+REASONS: Final = {each.name: each for each in LeavingReason if each is not LeavingReason.ANY}
 _OPTION_TYPES: Final = {"ISO": GrantKind.OPTION_ISO, "NSO": GrantKind.OPTION_NSO}
 
 
-def is_grant(issuance: Item) -> bool:
-    """Appreciation rights are no claim to a number of shares."""
-    is_compensation = issuance.type == "TX_EQUITY_COMPENSATION_ISSUANCE"
-    return is_compensation and issuance.text("compensation_type") not in ("CSAR", "SSAR")
+def is_appreciation_right(issuance: Item) -> bool:
+    """They are no claim to a number of shares."""
+    return issuance.values.get("compensation_type") in ("CSAR", "SSAR")
 
 
 class Options:
-    """``labels``: the grants so far, by their ``security_id``."""
+    """``labels``: the grants so far, by their ``security_id``. ``predecessors``: those of balances and transfers."""
 
-    def __init__(self, recorder: Recorder, stock: Stock) -> None:
+    def __init__(self, recorder: Recorder, stock: Stock, pools: Pools, schedules: Schedules) -> None:
         self._recorder, self._stock, self._package = recorder, stock, recorder.package
-        self._terms = self._package.by_id("vesting_terms")
+        self._pools, self._schedules = pools, schedules
         self.labels: dict[str, str] = {}
-        self.starts: dict[str, Item] = {}
-        self.started_later: set[str] = set()
-        self.used_terms: set[str] = set()
+        self.predecessors: dict[str, str] = {}
         self._expiries: list[tuple[int, str]] = []
         self._expired: set[str] = set()
+        self._forfeited = Counter[str]()
+        """By the grant of a leaver: its unvested options, until a cancellation in the package states them."""
+        self._without_window: dict[str, Item] = {}
+        """The grants whose holder has left, by this event, for a reason that their terms do not cover."""
 
     def _row(self, security: str) -> GrantRow:
         row = grant_of(self._recorder.replay.books, grant_id(self._recorder.identities.company, self.labels[security]))
@@ -64,60 +83,135 @@ class Options:
     def _units(self, item: Item) -> int:
         return units_of(item, "quantity", self._recorder.decimals[self._class(item)])
 
-    def grant(self, item: Item) -> list[str]:
-        recorder, security, warnings = self._recorder, item.text("security_id"), self._package.warnings
+    def _price(self, item: Item, name: str) -> tuple[int, bytes]:
+        amount, currency = money_of(item, name)
+        if (price := amount * PRICE_SCALE).denominator > 1:
+            raise item.error(f"{name} has more than the eight decimals of a price on the ledger")
+        return int(price), self._recorder.identities.money(currency) if price or currency != NO_CURRENCY else b""
+
+    def _windows(self, item: Item) -> tuple[ExerciseWindow, ...]:
+        if not self._recorder.keeps_records:
+            if item.has(name := "termination_exercise_windows"):
+                self._package.omitted.add(name, item.id)
+            item.skip(name)
+            return ()
+        windows = {
+            (each.choice("reason", REASONS), each.integer("period"), each.choice("period_type", PeriodUnit.__members__))
+            for each in item.parts("termination_exercise_windows")
+        }
+        if len({reason for reason, _, _ in windows}) < len(windows):
+            raise item.error("two termination_exercise_windows have the same reason")
+        if len(windows) == len(REASONS) and len(lengths := {each[1:] for each in windows}) == 1:
+            return (ExerciseWindow(LeavingReason.ANY, *lengths.pop()),)
+        return tuple(ExerciseWindow(*each) for each in sorted(windows))
+
+    def grant(self, item: Item, former_expiry: int | None) -> list[str]:
+        """``former_expiry``: the expiry as granted, if the issuance states that after the holder has left."""
+        recorder, security = self._recorder, item.text("security_id")
         decimals, kind = recorder.decimals[self._class(item)], item.choice("compensation_type", GrantKind.__members__)
-        if kind is GrantKind.OPTION:
-            kind = _OPTION_TYPES.get(item.text("option_grant_type", ""), kind)
-        amount, currency = (Fraction(0), NO_CURRENCY) if kind is GrantKind.RSU else money_of(item, "exercise_price")
-        if (price := ceil(amount * PRICE_SCALE)) != amount * PRICE_SCALE:
-            warnings.add("an exercise price is rounded up to eight decimals", item.id)
-        allocation, conditions = Allocation.FRACTIONAL, read_vestings(item.parts("vestings"), decimals)
-        if not conditions and item.has("vesting_terms_id"):
-            self.used_terms.add((terms := referenced(item, "vesting_terms_id", self._terms)).id)
-            allocation, conditions = read_terms(terms, decimals)
-        start, has_start = self.starts.get(security), any(each.trigger is Trigger.START for each in conditions)
-        if has_start != bool(start or security in self.started_later):
-            what = (
-                "nothing vests, because no vesting start is recorded for" if has_start else "a vesting start is unused"
-            )
-            warnings.add(what, item.id)
+        stated = _OPTION_TYPES.get(item.text("option_grant_type", ""), kind)
+        kind = stated if kind is GrantKind.OPTION else kind
+        if kind is not GrantKind.RSU:
+            price, money = self._price(item, "exercise_price")
+        elif item.has("exercise_price") and money_of(item, "exercise_price")[0]:
+            raise item.error("restricted stock units have no exercise_price on the ledger")
+        else:
+            price, money = 0, b""
         if item.flag("early_exercisable"):
             self._package.omitted.add(
                 "early_exercisable, since an exercise on the ledger needs vested options", item.id
             )
-        plan, self.labels[security] = recorder.plan_of(item), recorder.own_label("grant", item)
+        expiry = item.day("expiration_date") % LAST_DAY if item.has("expiration_date") else 0  # 9999-12-31 is never.
         event = GrantOptions(
             recorder.asset(self._class(item)),
-            self.labels[security],
+            recorder.own_label("grant", item),
             recorder.holder(item),
             self._units(item),
             price,
-            recorder.identities.money(currency) if price or currency != NO_CURRENCY else b"",
-            recorder.pool(plan).terms.name if plan else "",
+            money,
+            self._pools.take(item),
             kind,
-            item.day("expiration_date") % LAST_DAY if item.has("expiration_date") else 0,  # 9999-12-31 is never.
-            start.day("date") if start and has_start else 0,
-            allocation=allocation,
-            conditions=conditions,
+            expiry if former_expiry is None else former_expiry,
+            windows=self._windows(item),
+            **self._schedules.of(item, decimals),
         )
+        if (predecessor := self.predecessors.get(security, "")) in self._forfeited:
+            # Only a leaver's vested options are left, and their window runs on.
+            last_day = min(expiry or LAST_DAY, self._row(predecessor).terms.expiry_day or LAST_DAY) % LAST_DAY
+            event, self._forfeited[security] = replace(event, expiry_day=last_day, start_day=0, conditions=()), 0
+            if predecessor in self._without_window:
+                self._without_window[security] = self._without_window[predecessor]
         recorder.record(item, event)
-        if event.expiry_day:
-            heappush(self._expiries, (event.expiry_day + 1, security))
+        self.labels[security] = event.grant
+        self._expect_expiry(security)
         return [security]
 
-    def vest(self, item: Item) -> list[str]:
-        terms = self._row(item.text("security_id")).terms
+    def _expect_expiry(self, security: str) -> None:
+        if day := self._row(security).terms.expiry_day:
+            extended = remarked_day(self._recorder.issuances[security], Remark.EXTENDED)
+            heappush(self._expiries, (max(day, extended) + 1, security))
+
+    def vest(self, item: Item) -> None:
+        terms = self._row(security := item.text("security_id")).terms
+        if security in self._forfeited:
+            raise not_adding_up(item, f"{terms.grant} vests after its holder has left")
         if item.type != "TX_VESTING_ACCELERATION":
-            condition = condition_name(item.text("vesting_condition_id"))
-            event = RecordVesting(terms.asset, terms.grant, condition, item.day("date"))
+            event = RecordVesting(terms.asset, terms.grant, met_condition(item, terms.conditions), item.day("date"))
         else:
             event = RecordVesting(terms.asset, terms.grant, accelerated=self._units(item))
+        self._recorder.record_vesting(item, event)
+
+    def reprice(self, item: Item) -> None:
+        """A grant never changes its price, so its outstanding options become a new one with the same instalments."""
+        recorder, security = self._recorder, item.text("security_id")
+        row, (price, money) = self._row(security), self._price(item, "new_exercise_price")
+        if not row.outstanding:
+            return self._package.warnings.add("a repricing has no effect, because its grant has ended", item.id)
+        instalments = remaining(row, recorder.replay.day)
+        if awaited(row) and row.exercisable(recorder.replay.day) < row.outstanding:
+            what = f"the ledger cannot reprice {row.terms.grant}, which awaits a vesting start or event"
+            raise item.error(what, hint="State a cancellation and a new grant instead")
+        self.labels[security] = label = recorder.label("grant", row.terms.grant)
+        terms = replace(row.terms, grant=label, quantity=row.outstanding, price=price, money=money, start_day=0)
+        reason = f"repriced as {label}"
         try:
-            self._recorder.record(item, event)
+            recorder.record(item, CancelOptions(terms.asset, row.terms.grant, row.outstanding, reason=reason))
+            recorder.record(item, replace(terms, allocation=Allocation.FRACTIONAL, conditions=chain_of(instalments)))
         except InvalidInput:
-            self._package.warnings.add("a vesting event has no effect, by its grant's terms or end", item.id)
-        return []
+            self.labels[security] = row.terms.grant
+            raise
+        return self._package.warnings.add("a repriced grant continues as", label)
+
+    def held_by(self, holder: str) -> list[str]:
+        """Return the open grants of a stakeholder that no leaving has affected."""
+        own = (each for each in self.labels if self._recorder.issuances[each].text("stakeholder_id") == holder)
+        return [each for each in own if each not in self._forfeited and self._row(each).outstanding]
+
+    def leave(self, item: Item, security: str, reason: LeavingReason) -> None:
+        recorder, row = self._recorder, self._row(security)
+        if not recorder.keeps_records:
+            what = f"a leaver's exercise window needs rules version {RecordLeaver.rules_version}"
+            raise item.error(what, code="needs_newer_rules")
+        if (unvested := forfeiture(row, reason, recorder.replay.day)).quantity:
+            recorder.record(item, unvested)
+            self._pools.cancel(item, security, unvested.quantity)
+        self._forfeited[security] = unvested.quantity
+        if (last_day := window_end(row.terms, reason, recorder.replay.day)) is None:
+            self._without_window[security] = item
+        else:
+            self.shorten(item, security, last_day, reason)
+
+    def shorten(self, item: Item, security: str, last_day: int, reason: LeavingReason = LeavingReason.ANY) -> None:
+        if (row := self._row(security)).outstanding:
+            self._recorder.record(item, RecordLeaver(row.terms.asset, row.terms.grant, reason, last_day))
+            self._expect_expiry(security)
+
+    def require_windows(self) -> None:
+        """Refuse the options of leavers that are still open, and for which the package has no last day."""
+        for security, item in self._without_window.items():
+            if (row := self._row(security)).outstanding and not self._recorder.issuances[security].has_failed:
+                what = f"the termination_exercise_windows of {row.terms.grant} have none for {item.text('new_status')}"
+                self._package.refuse(item.error(what, hint="Add that window, or a cancellation of the grant"))
 
     def exercise(self, item: Item, *, is_shared: bool) -> list[str]:
         recorder, security, units = self._recorder, item.text("security_id"), self._units(item)
@@ -125,38 +219,40 @@ class Options:
         if security in self._expired:
             raise not_adding_up(item, f"{row.terms.grant} has expired")
         recorder.record(item, ExerciseOptions(row.terms.asset, row.terms.grant, units, row.price, row.terms.money))
-        if units > row.exercisable(recorder.replay.day) and not recorder.issuances[security].flag("early_exercisable"):
+        is_early = units > row.exercisable(min(recorder.replay.day, row.terms.expiry_day or LAST_DAY))
+        if is_early and not recorder.issuances[security].flag("early_exercisable"):
             self._package.warnings.add("more options are exercised than have vested", item.id)
         return self._stock.deliver(item, row.terms.grant, self._class(item), units, is_shared=is_shared)
 
-    def end(self, item: Item) -> list[str]:
+    def end(self, item: Item) -> None:
         """Translate a cancellation, a retraction or a transfer."""
         recorder, security = self._recorder, item.text("security_id")
         row, reason = self._row(security), item.text("reason_text", "") or "transfer"
         units = row.outstanding if item.type.endswith("_RETRACTION") else self._units(item)
         balance, results = item.text("balance_security_id", ""), item.texts("resulting_security_ids")
+        is_cancellation = item.type.endswith("_CANCELLATION")
         if item.is_empty_text("balance_security_id"):
             self._package.warnings.add("an empty balance_security_id is read as none", item.id)
         if security in self._expired:
-            return []
+            if balance or results:
+                raise not_adding_up(item, f"{row.terms.grant} has expired")
+            return
+        if is_cancellation and security in self._forfeited:
+            stated = min(units, self._forfeited[security])
+            units, self._forfeited[security] = units - stated, self._forfeited[security] - stated
         for successors, expected in (([balance] * bool(balance), row.outstanding - units), (results, units)):
             issuances = [referenced(item, "a successor", recorder.issuances, each) for each in successors]
             if issuances and sum(map(self._units, issuances)) != expected:
                 raise not_adding_up(item, f"the successors of {row.terms.grant} have another quantity")
-        ended = row.outstanding if balance else units
-        recorder.record(item, CancelOptions(row.terms.asset, row.terms.grant, ended, reason=clipped(reason, 100)))
-        if item.type.endswith("_CANCELLATION"):
-            self._leave_pool(item, security, units)
-        return []
-
-    def _leave_pool(self, item: Item, security: str, units: int) -> None:
-        plan = self._recorder.plan_of(self._recorder.issuances[security])
-        if plan and plan.text("default_cancellation_behavior", "RETURN_TO_POOL") != "RETURN_TO_POOL":
-            self._package.omitted.add("default_cancellation_behavior for future cancellations, which return", plan.id)
-            self._recorder.spend(item, plan, units)
+        if (ended := row.outstanding if balance else units) or security not in self._forfeited:
+            recorder.record(item, CancelOptions(row.terms.asset, row.terms.grant, ended, reason=clipped(reason, 100)))
+        self._pools.give_back(item, security, ended - units * is_cancellation)
+        self._pools.cancel(item, security, units * is_cancellation)
 
     def split(self, item: Item, asset: bytes, ratio: Fraction) -> None:
-        for row in map(self._row, self.labels):
+        for security, row in ((each, self._row(each)) for each in self.labels):
+            if security in self._forfeited and row.terms.asset == asset:
+                self._forfeited[security] = int(self._forfeited[security] * ratio)
             if row.outstanding and row.terms.asset == asset:
                 self._recorder.record(item, GrantSplit(asset, row.terms.grant, *ratio.as_integer_ratio()))
 
@@ -165,9 +261,11 @@ class Options:
         while self._expiries and self._expiries[0][0] <= day:
             self._recorder.replay.day, security = heappop(self._expiries)
             row, item = self._row(security), self._recorder.issuances[security]
-            if row.outstanding:
-                self._expired.add(security)
+            if not row.outstanding:
+                continue
+            self._expired.add(security)
+            with self._package.attempt():
                 self._recorder.record(
                     item, CancelOptions(row.terms.asset, row.terms.grant, row.outstanding, reason=EXPIRED)
                 )
-                self._leave_pool(item, security, row.outstanding)
+                self._pools.cancel(item, security, row.outstanding)

@@ -1,7 +1,7 @@
 """Reads and writes the files of an OCF package: a manifest and the files that it lists, in a folder or a zip.
 
-Reading is tolerant where the standard's own samples are flawed, and notes each flaw. It also notes every field that
-nobody has asked for, so that nothing is dropped in silence.
+Reading is tolerant where the standard's own samples are flawed, and notes each flaw. Each object remembers which
+of its fields have been read, so that ``fields.py`` can tell that nothing is dropped in silence.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import zipfile
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fractions import Fraction
 from hashlib import md5
@@ -44,55 +45,20 @@ FILES: Final = {
 }
 """The kinds of files, with the names under which they are written."""
 _NUMERIC: Final = re.compile(r"[+-]?[0-9]{1,30}(\.[0-9]{1,10})?")
-_STANDARD_FIELDS: Final = frozenset(
-    [
-        "address",
-        "addresses",
-        "base_price",
-        "board_approval_date",
-        "comments",
-        "consideration_text",
-        "contact_info",
-        "conversion_price",
-        "conversion_rights",
-        "converts_to_future_round",
-        "cost_basis",
-        "country_subdivision_of_formation",
-        "current_relationship",
-        "dba",
-        "description",
-        "early_exercisable",
-        "email",
-        "exercise_price",
-        "first_name",
-        "initial_shares_authorized",
-        "issuance_type",
-        "issuer_assigned_id",
-        "last_name",
-        "liquidation_preference_multiple",
-        "name",
-        "option_grant_type",
-        "par_value",
-        "participation_cap_multiple",
-        "phone",
-        "price_per_share",
-        "primary_contact",
-        "reason_text",
-        "release_price",
-        "rounding_type",
-        "security_law_exemptions",
-        "settlement_date",
-        "share_numbers_issued",
-        "stakeholder_type",
-        "stock_legend_ids",
-        "stockholder_approval_date",
-        "tax_ids",
-        "termination_exercise_windows",
-        "vesting_terms_id",
-        "vestings",
-    ]
-)
-"""The fields of the standard that an import may leave unread."""
+_RENAMED: Final = {
+    "TX_STAKEHOLDER_STATUS_CHANGE_EVENT": "CE_STAKEHOLDER_STATUS",
+    "TX_STAKEHOLDER_RELATIONSHIP_CHANGE_EVENT": "CE_STAKEHOLDER_RELATIONSHIP",
+}
+"""Types that earlier drafts named differently."""
+
+
+class BadPackage(InvalidInput):
+    """All ``errors`` that one run has found, a line for each. Its code is that of the first."""
+
+    def __init__(self, errors: Sequence[InvalidInput]) -> None:
+        lines = "".join(f"\n  {each}" for each in errors)
+        super().__init__(f"the import has {len(errors):,} errors:{lines}", code=errors[0].code)
+        self.errors = tuple(errors)
 
 
 class Notes:
@@ -119,9 +85,10 @@ class Item:
         self.file, self._parts, self._read = file, dict[str, list[Item]](), {"id", "object_type"}
         if not isinstance(values, dict):
             raise InvalidInput("an object is expected", where=f"{file} {parent.id}" if parent else file, code="bad_ocf")
-        self._values: dict[str, Any] = values
+        self.values: dict[str, Any] = values
         self.id: str = parent.id if parent else ""
         self.type: str = parent.type if parent else ""
+        self.is_omitted = self.has_failed = False
 
     def error(self, what: str, *, code: str = "bad_ocf", hint: str = "") -> InvalidInput:
         return InvalidInput(
@@ -129,10 +96,10 @@ class Item:
         )
 
     def has(self, name: str) -> bool:
-        return self._values.get(name) not in (None, "", [])
+        return self.values.get(name) not in (None, "", [])
 
     def is_empty_text(self, name: str) -> bool:
-        return self._values.get(name) == ""
+        return self.values.get(name) == ""
 
     def _get(self, name: str, kind: type[_T], what: str, default: _T | None) -> _T:
         self._read.add(name)
@@ -140,13 +107,14 @@ class Item:
             if default is None:
                 raise self.error(f"{name} is missing")
             return default
-        if type(value := self._values[name]) is not kind:
+        if type(value := self.values[name]) is not kind:
             raise self.error(f"{name} must be {what}")
         return value
 
     def text(self, name: str, default: str | None = None) -> str:
-        if type(self._values.get(name)) is int:
-            self._values[name] = str(self._values[name])
+        if type(self.values.get(name)) is int:
+            self._read.add(name)
+            return str(self.values[name])
         return self._get(name, str, "a text", default).encode(errors="replace").decode()
 
     def texts(self, name: str) -> list[str]:
@@ -205,55 +173,73 @@ class Item:
 
     def skip(self, *names: str) -> None:
         """Mark fields, by default all, as dealt with."""
-        self._read.update(names or self._values)
-        if not names:
-            self._parts.clear()
+        self._read.update(names or self.values)
+        for name in names or self.values:
+            self._parts.pop(name, None)
 
-    def unread(self) -> Iterator[str]:
-        """Yield the fields that have a value, but that no accessor has read."""
-        yield from (name for name in self._values if name not in self._read and self.has(name))
-        yield from (name for parts in self._parts.values() for part in parts for name in part.unread())
+    def is_read(self, name: str) -> bool:
+        return name in self._read
+
+    def is_skipped(self, name: str) -> bool:
+        """Whether a part has been dealt with as a whole."""
+        return name in self._read and name not in self._parts
+
+    def raw_texts(self, name: str) -> list[str]:
+        """Return a text, or the texts of a list, without checking the field or marking it as read."""
+        value = self.values.get(name)
+        found = value if isinstance(value, list) else [value]
+        return [
+            str(each).encode(errors="replace").decode() for each in found if type(each) in (str, int) and each != ""
+        ]
+
+    def derived(self, kind: str, **values: object) -> Item:
+        """Return a step that this object implies. Its errors name this object."""
+        item = Item(values, self.file, self)
+        item.type = kind
+        return item
 
 
 @dataclass(slots=True)
 class Package:
-    """``items``: the objects of each kind of ``FILES``. ``omitted`` names what the ledger does not keep."""
+    """``items``: the objects of each kind of ``FILES``, and ``files`` the manifest and the files that hold them.
+
+    ``omitted`` names what the ledger does not keep. ``errors`` are collected, so that one run reports them all.
+    """
 
     issuer: Item
     items: dict[str, list[Item]]
+    files: list[Item] = field(default_factory=list)
     warnings: Notes = field(default_factory=Notes)
     omitted: Notes = field(default_factory=Notes)
+    errors: dict[str, InvalidInput] = field(default_factory=dict)
+
+    def refuse(self, error: InvalidInput) -> None:
+        self.errors.setdefault(str(error), error)
+
+    @contextmanager
+    def attempt(self, *items: Item) -> Iterator[None]:
+        """Collect an error instead of raising it, and mark these objects as failed."""
+        try:
+            yield
+        except InvalidInput as error:
+            self.refuse(error)
+            for item in items:
+                item.has_failed = True
+
+    def raise_errors(self) -> None:
+        if errors := [*self.errors.values()]:
+            raise BadPackage(errors) if errors[1:] else errors[0]
 
     def by_id(self, kind: str) -> dict[str, Item]:
         found: dict[str, Item] = {}
         for item in self.items[kind]:
-            if found.setdefault(item.text("id"), item) is not item:
-                raise item.error("two objects have this id")
+            if found.setdefault(item.id, item) is not item:
+                self.refuse(item.error("two objects have this id"))
         return found
 
     def omit(self, item: Item, what: str = "") -> None:
         self.omitted.add(what or item.type, item.id)
-        item.skip()
-
-    def commented_day(self, item: Item, start: str) -> int:
-        """Return the date that an export has written after these words in a comment, or 0."""
-        day = 0
-        for comment in item.texts("comments"):
-            if comment.startswith(start):
-                day = Item({"comments": comment.removeprefix(start)}, item.file, item).day("comments")
-            else:
-                self.omitted.add(f"comments of {item.type}", item.id)
-        return day
-
-    def note_unread(self) -> None:
-        for item in (self.issuer, *(item for items in self.items.values() for item in items)):
-            for name in item.unread():
-                if name in _STANDARD_FIELDS:
-                    self.omitted.add(f"{name} of {item.type}", item.id)
-                else:
-                    self.warnings.add(
-                        f"the standard has no field {name[:40]} in {item.type}, so it is ignored", item.id
-                    )
+        item.is_omitted = True
 
 
 def read_package(path: Path) -> Package:
@@ -274,8 +260,7 @@ def read_package(path: Path) -> Package:
         manifest = _manifest_among(path, [each.name for each in path.iterdir()]) if path.is_dir() else path.name
         return _read(lambda name, limit: read_bounded(folder / name, limit), manifest)
     except OSError as error:
-        why, where = error.strerror or str(error), str(error.filename or path)
-        raise InvalidInput("the package cannot be read", where=where, why=why, code="bad_ocf") from None
+        raise _unreadable(error, path) from None
     except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, UnicodeError) as error:
         raise InvalidInput("the zip cannot be read", where=str(path), why=str(error), code="bad_ocf") from None
 
@@ -299,28 +284,49 @@ def _read(read: Callable[[str, int], bytes], name: str) -> Package:
     manifest, left = _parsed(read(name, MAX_PACKAGE_BYTES), name), MAX_PACKAGE_BYTES
     if manifest.text("file_type", "") != "OCF_MANIFEST_FILE":
         raise manifest.error("this is no OCF manifest", hint=f"Give the package's {MANIFEST}, or its folder")
-    package = Package(manifest.part("issuer"), {kind: [] for kind in FILES})
+    package = Package(manifest.part("issuer"), {kind: [] for kind in FILES}, [manifest])
     package.issuer.type, package.issuer.id = "ISSUER", package.issuer.text("id", "issuer")
     if not (version := manifest.text("ocf_version")).startswith("1."):
         raise manifest.error(f"it is of OCF {version[:40]}, and only version 1 can be read")
     if version != VERSION:
         package.warnings.add(f"it is read as OCF {VERSION}, but states another version", version[:40])
-    for kind, items in package.items.items():
-        for entry in manifest.parts(f"{kind}_files"):
+    manifest.type, listed = "OCF_MANIFEST_FILE", set()
+    for kind, entry in [(each, entry) for each in FILES for entry in manifest.parts(f"{each}_files")]:
+        with package.attempt():
             relative = posixpath.normpath(entry.text("filepath").replace("\\", "/"))
             if relative.startswith(("/", "../")) or "\0" in relative:
                 raise manifest.error(f"the file {relative!r} is outside the package")
-            left -= len(data := read(posixpath.join(posixpath.dirname(name), relative), left))
+            if (kind, relative) in listed:
+                raise manifest.error(f"the file {relative!r} is listed twice")
+            listed.add((kind, relative))
+            try:
+                left -= len(data := read(posixpath.join(posixpath.dirname(name), relative), left))
+            except OSError as error:
+                raise _unreadable(error, relative) from None
             if entry.text("md5", "").lower() != md5(data, usedforsecurity=False).hexdigest():
                 package.warnings.add("the manifest's MD5 sum does not fit", relative)
-            file = _parsed(data, relative)
-            if file.text("file_type") != f"OCF_{kind.upper()}_FILE":
-                raise file.error(f"the manifest lists it among {kind}, but its file_type differs")
-            for part in file.parts("items"):
-                part.id = part.text("id")
-                part.type = part.text("object_type").replace("PLAN_SECURITY", "EQUITY_COMPENSATION")
-                items.append(part)
+            package.items[kind] += _items(package, _parsed(data, relative), kind)
+    package.raise_errors()  # Without all files, the history would show errors that it does not have.
     return package
+
+
+def _items(package: Package, file: Item, kind: str) -> list[Item]:
+    file.type = file.text("file_type")
+    if file.type != f"OCF_{kind.upper()}_FILE":
+        raise file.error(f"the manifest lists it among {kind}, but its file_type differs")
+    package.files.append(file)
+    for number, item in enumerate(items := file.parts("items"), 1):
+        item.id, item.type = f"number {number}", "object"
+        with package.attempt():
+            item.id = item.text("id")
+            name = item.text("object_type").replace("PLAN_SECURITY", "EQUITY_COMPENSATION")
+            item.type = _RENAMED.get(name, name)
+    return items
+
+
+def _unreadable(error: OSError, path: object) -> InvalidInput:
+    why, where = error.strerror or str(error), str(error.filename or path)
+    return InvalidInput("the package cannot be read", where=where, why=why, code="bad_ocf")
 
 
 def files_of(issuer: object, items: Mapping[str, Sequence[object]], as_of: str, generated_at: str) -> dict[str, bytes]:

@@ -1,25 +1,32 @@
-"""The journal that an import plans, and the classes and pools that it creates on the way."""
+"""The journal that an import plans, and the classes that it creates on the way."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from fractions import Fraction
 from typing import Final
 
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.certificates import serial_of
-from p2pledger.market.features.cap_table.classes import PoolRow, pool_key
 from p2pledger.market.features.cap_table.history import MAX_SERIAL
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.market.cap_table import MAX_ENTRY_BYTES, PastEntry, SetOptionPool, SetShareClass
+from p2pledger.primitives.market.cap_table import (
+    MAX_ENTRY_BYTES,
+    AddRecord,
+    PastEntry,
+    RecordVesting,
+    SetShareClass,
+    VestRecord,
+)
 from p2pledger.primitives.market.cap_table_events import Event, decode_event, encode_event
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.services.ocf.package import Item, Package
 from p2pledger.services.ocf.replay import Replay
-from p2pledger.services.ocf.terms import DECIMALS_COMMENT, NO_CURRENCY, clipped, money_of, units_of
+from p2pledger.services.ocf.terms import NO_CURRENCY, Remark, clipped, money_of, remarked, units_of
+from p2pledger.services.ocf.triggers import class_of_triggers
 
 _QUANTITIES: Final = ("quantity", "quantity_converted")
 
@@ -52,51 +59,54 @@ def plan_classes(plan: Item) -> list[str]:
 class Recorder:
     """Applies each event as the ledger will, so that a bad history is found before anything is sent."""
 
-    def __init__(self, package: Package, identities: Identities) -> None:
-        self.package, self.identities = package, identities
+    def __init__(self, package: Package, identities: Identities, rules_version: int) -> None:
+        self.package, self.identities, self._rules_version = package, identities, rules_version
+        self.keeps_records = AddRecord.exists_in(rules_version)
         self.stakeholders, self.classes = package.by_id("stakeholders"), package.by_id("stock_classes")
         self.plans = package.by_id("stock_plans")
         self.issuances: dict[str, Item] = {}
-        for item in package.items["transactions"]:
-            if (
-                item.type.endswith("_ISSUANCE")
-                and self.issuances.setdefault(item.text("security_id"), item) is not item
-            ):
-                raise not_adding_up(item, f"security {item.text('security_id')} is issued twice")
+        for item in (each for each in package.items["transactions"] if each.type.endswith("_ISSUANCE")):
+            with package.attempt(item):
+                if self.issuances.setdefault(item.text("security_id"), item) is not item:
+                    raise not_adding_up(item, f"security {item.text('security_id')} is issued twice")
         self.decimals = self._decimals()
         """By the identifier of a class."""
         self.replay = Replay(identities.company, {identities.asset(name): each for name, each in self.decimals.items()})
         self.entries: list[PastEntry] = []
+        self._created: set[str] = set()
+        self._labels: dict[tuple[str, str], int] = {}
+        self._own_labels: dict[str, str] = {}
         self.holders: dict[str, None] = {}
         """The stakeholders that have had a security."""
-        self.spent: dict[str, int] = {}
-        """By plan: the shares that have left its pool other than as options. The ledger's pool is that much smaller."""
-        self._created: set[str] = set()
-        self._pool_names: dict[str, str] = {}
-        self._labels: dict[tuple[str, str], int] = {}
 
     def class_of(self, issuance: Item) -> str:
         """Return the class of a security. That of a grant may follow from its plan, or from being the only one."""
         identifier = issuance.text("stock_class_id", "")
-        if not identifier and (plan := self.plans.get(issuance.text("stock_plan_id", ""))):
-            identifier = next(iter(plan_classes(plan)), "")
-        if not identifier and len(self.classes) == 1:
-            [identifier] = self.classes
+        if not identifier:
+            plan = self.plans.get(issuance.text("stock_plan_id", ""))
+            if len(candidates := plan_classes(plan) if plan else [*self.classes]) == 1:
+                [identifier] = candidates
         return referenced(issuance, "stock_class_id", self.classes, identifier).id
 
     def _decimals(self) -> dict[str, int]:
         """Return the fewest decimals that hold all quantities of each class."""
         found = {}
         for name, item in self.classes.items():
-            stated = (re.fullmatch(f"{DECIMALS_COMMENT}(10|[0-9])", each) for each in item.texts("comments"))
-            found[name] = max((int(each[1]) for each in stated if each), default=0)
+            stated = [each for each in remarked(item, Remark.DECIMALS) if re.fullmatch("10|[0-9]", each)]
+            found[name] = max(map(int, stated), default=0)
         for item in self.package.items["transactions"]:
-            issuance = self.issuances.get(item.text("security_id", ""))
-            if issuance and issuance.type in ("TX_STOCK_ISSUANCE", "TX_EQUITY_COMPENSATION_ISSUANCE"):
-                name, numbers = self.class_of(issuance), [item.number(each) for each in _QUANTITIES if item.has(each)]
-                if item.type == "TX_EQUITY_COMPENSATION_ISSUANCE":
-                    numbers += [each.number("amount") for each in item.parts("vestings")]
-                found[name] = max([found[name], *(len(exact_text(each).partition(".")[2]) for each in numbers)])
+            with suppress(InvalidInput):  # The translation of the object reports it.
+                issuance = self.issuances.get(item.text("security_id", ""))
+                if issuance is None or issuance.type == "TX_CONVERTIBLE_ISSUANCE":
+                    continue
+                is_warrant = issuance.type == "TX_WARRANT_ISSUANCE"
+                name = class_of_triggers(issuance) if is_warrant else self.class_of(issuance)
+                copy = item.derived(item.type, **{each: item.values.get(each) for each in (*_QUANTITIES, "vestings")})
+                numbers = [copy.number(each) for each in _QUANTITIES if copy.has(each)]
+                if self.keeps_records or item.type == "TX_EQUITY_COMPENSATION_ISSUANCE":
+                    numbers += [each.number("amount") for each in copy.parts("vestings")]
+                if name in found and (self.keeps_records or not is_warrant):
+                    found[name] = max([found[name], *(len(exact_text(each).partition(".")[2]) for each in numbers)])
         return found
 
     def record(self, item: Item, event: Event) -> None:
@@ -107,10 +117,27 @@ class Recorder:
             raise item.error(f"the ledger cannot represent it: {fault}") from None
         if not is_encodable:
             raise item.error(f"the ledger cannot represent it in {MAX_ENTRY_BYTES:,} bytes")
+        if event.needed_rules() > self._rules_version:
+            raise item.error(f"it needs rules version {event.needed_rules()}", code="needs_newer_rules")
+        mark = self.replay.books.mark()
         try:
             self.entries.append(PastEntry(self.replay.day, encode_event(self.replay.apply(event))))
         except Refused as refusal:
+            self.replay.books.back_to(mark)
             raise not_adding_up(item, refusal.rule or refusal.what.rstrip(".")) from None
+
+    def record_vesting(self, item: Item, event: RecordVesting | VestRecord) -> None:
+        """By the standard, an event that comes too late, or off the path of the terms, vests nothing."""
+        try:
+            self.record(item, event)
+        except InvalidInput:
+            self.package.warnings.add("a vesting event has no effect, by its security's terms or end", item.id)
+
+    def note_date(self, item: Item, successor: Item) -> None:
+        """Title passes with the transaction. A successor often keeps the date of its predecessor."""
+        if successor.day("date") != item.day("date"):
+            what = "a successor is dated differently, and takes the date of its transaction"
+            self.package.warnings.add(what, successor.id)
 
     def label(self, kind: str, text: str, limit: int = 40) -> str:
         """Return a label that nothing of this kind has yet."""
@@ -121,11 +148,17 @@ class Recorder:
         self._labels[kind, label] = 1
         return label
 
+    def release_label(self, kind: str, label: str) -> None:
+        self._labels.pop((kind, label), None)
+
     def own_label(self, kind: str, issuance: Item) -> str:
-        wanted = issuance.text("custom_id", "") or issuance.text("security_id")
-        if (label := self.label(kind, wanted)) != wanted:
-            self.package.warnings.add("a custom_id is too long or used twice, and becomes", label)
-        return label
+        """Return the label of a security, which it gets when it is first named."""
+        if (security := issuance.text("security_id")) not in self._own_labels:
+            wanted = issuance.text("custom_id", "") or security
+            self._own_labels[security] = label = self.label(kind, wanted)
+            if label != wanted:
+                self.package.warnings.add("a custom_id is too long or used twice, and becomes", label)
+        return self._own_labels[security]
 
     def holder(self, issuance: Item) -> bytes:
         self.holders[identifier := referenced(issuance, "stakeholder_id", self.stakeholders).id] = None
@@ -133,10 +166,17 @@ class Recorder:
 
     def asset(self, name: str) -> bytes:
         """Return the asset of a class, which is created when it is first needed."""
+        if name not in self._created:
+            self._created.add(name)
+            try:
+                self._create(name)
+            except InvalidInput:  # Each object of this class meets the same error, which is listed once.
+                self._created.remove(name)
+                raise
+        return self.identities.asset(name)
+
+    def _create(self, name: str) -> None:
         item, asset = self.classes[name], self.identities.asset(name)
-        if name in self._created:
-            return asset
-        self._created.add(name)
         terms = SetShareClass(
             asset,
             clipped(item.text("name"), 100),
@@ -149,12 +189,12 @@ class Recorder:
         for right in item.parts("conversion_rights"):
             right.skip("type")
             if terms.converts_to or not right.has("converts_to_stock_class_id"):
-                self.package.omit(right, "conversion rights besides the first one into a class")
+                self.package.omitted.add("conversion rights besides the first one into a class", item.id)
+                right.skip()
             else:
                 target = self.asset(referenced(right, "converts_to_stock_class_id", self.classes).id)
                 terms = self.with_ratio(replace(terms, converts_to=target), right.part("conversion_mechanism"))
         self.record(item, terms)
-        return asset
 
     def authorised(self, item: Item, field: str, name: str) -> int:
         """The ledger's 0 is unlimited."""
@@ -175,40 +215,3 @@ class Recorder:
             self.package.omitted.add("conversion_price", mechanism.id)
         numerator, denominator = mechanism.ratio("ratio").as_integer_ratio()
         return replace(terms, numerator=numerator, denominator=denominator)
-
-    def plan_class(self, plan: Item) -> str:
-        return referenced(plan, "stock_class_ids", self.classes, next(iter(plan_classes(plan)), "")).id
-
-    def pool(self, plan: Item) -> PoolRow:
-        """Return the pool of a plan, which is created when it is first needed."""
-        if plan.id not in self._pool_names:
-            name = self.plan_class(plan)
-            if plan_classes(plan)[1:]:
-                self.package.omitted.add("the classes of a plan besides the first, whose grants have no pool", plan.id)
-            self._pool_names[plan.id], self.spent[plan.id] = self.label("pool", plan.text("plan_name"), 92), 0
-            reserved = units_of(plan, "initial_shares_reserved", self.decimals[name])
-            self.record(plan, SetOptionPool(self.asset(name), self._pool_names[plan.id], reserved))
-            plan.skip("default_cancellation_behavior")
-        row = self.replay.books.row(PoolRow, pool_key(self.identities.company, self._pool_names[plan.id]))
-        assert row is not None
-        return row
-
-    def plan_of(self, issuance: Item) -> Item | None:
-        """Return the plan whose pool a security comes from."""
-        identifier = issuance.text("stock_plan_id", "")
-        if identifier and identifier not in self.plans:
-            self.package.warnings.add(f"the plan {identifier} is missing, so no pool is charged for", issuance.id)
-        plan = self.plans.get(identifier)
-        return plan if plan and self.plan_class(plan) == self.class_of(issuance) else None
-
-    def spend(self, item: Item, plan: Item, units: int) -> None:
-        """Take shares out of a pool for good, or with a negative number return them."""
-        terms = self.pool(plan).terms
-        if units := max(min(units, terms.reserved), -self.spent[plan.id]):
-            self.spent[plan.id] += units
-            self.record(item, replace(terms, reserved=terms.reserved - units))
-
-    def scale_spent(self, name: str, ratio: Fraction) -> None:
-        for plan in self.spent:
-            if self.plan_class(self.plans[plan]) == name:
-                self.spent[plan] = int(self.spent[plan] * ratio)

@@ -14,6 +14,7 @@ from typing import Final
 from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.services.ocf.package import Item
+from p2pledger.services.ocf.pools import Pools
 from p2pledger.services.ocf.recorder import Recorder, not_adding_up
 from p2pledger.services.ocf.terms import clipped, price_of, units_of
 
@@ -24,6 +25,7 @@ OCCASIONS: Final = {
     "TX_STOCK_REPURCHASE": Occasion.REPURCHASE,
     "TX_STOCK_CANCELLATION": Occasion.CANCELLATION,
     "TX_STOCK_RETRACTION": Occasion.RETRACTION,
+    "TX_STOCK_CONSOLIDATION": Occasion.REISSUE,
 }
 QUANTITY_FIELDS: Final = {
     Occasion.TRANSFER: "quantity",
@@ -36,8 +38,10 @@ QUANTITY_FIELDS: Final = {
 class Stock:
     """``live``: the certificates by their ``security_id``."""
 
-    def __init__(self, recorder: Recorder) -> None:
-        self._recorder, self._warnings = recorder, recorder.package.warnings
+    def __init__(self, recorder: Recorder, pools: Pools) -> None:
+        self._recorder, self._pools, self._warnings = recorder, pools, recorder.package.warnings
+        self.delivered_later: set[str] = set()
+        """The results of exercises that are issued on a later day."""
         self.live: dict[str, NewCertificate] = {}
         self.issued: set[str] = set()
         self._awaiting: dict[str, Fraction] = {}
@@ -49,8 +53,7 @@ class Stock:
             raise not_adding_up(item, f"its successor {security} has no stock issuance")
         if security in self.issued:
             raise not_adding_up(item, f"security {security} is the result of two transactions")
-        if issuance.day("date") != item.day("date"):
-            self._warnings.add("a successor is dated differently, and takes the date of its transaction", issuance.id)
+        recorder.note_date(item, issuance)
         name = recorder.class_of(issuance)
         self.issued.add(security)
         self.live[security] = NewCertificate(
@@ -67,31 +70,41 @@ class Stock:
         """Each method returns the securities that have become live."""
         certificate = self._certificate(item, security := item.text("security_id"))
         self._recorder.record(item, Certificates(Occasion.ISSUE, (), (certificate,), _note(item)))
-        if plan := self._recorder.plan_of(item):
-            self._recorder.spend(item, plan, certificate.quantity)
+        if security in self.delivered_later:  # The pool was charged for the options.
+            self._pools.follow(item)
+        else:
+            self._pools.take(item)
         return [security]
 
     def deliver(self, item: Item, grant: str, name: str, units: int, *, is_shared: bool) -> list[str]:
         """Issue the shares of an exercise. ``is_shared``: other exercises name them too."""
-        named = item.texts("resulting_security_ids")
-        if any(each not in self._recorder.issuances for each in named):
+        recorder, named = self._recorder, item.texts("resulting_security_ids")
+        if any(each not in recorder.issuances for each in named):
             self._warnings.add("the shares that result from an exercise are never issued", item.id)
-        results = [
-            each for each in named if each in self._recorder.issuances and not (is_shared and each in self.issued)
-        ]
-        if issued := tuple(self._certificate(item, each) for each in results):
-            total = sum(each.quantity for each in issued)
-            if {each.asset for each in issued} != {self._recorder.asset(name)} or (total > units and not is_shared):
+        results = [each for each in named if each in recorder.issuances and not (is_shared and each in self.issued)]
+        now = [each for each in results if each not in self.delivered_later]
+        issued, issuances = (
+            tuple(self._certificate(item, each) for each in now),
+            [*map(recorder.issuances.get, results)],
+        )
+        total = 0
+        for issuance in filter(None, issuances):
+            total += units_of(issuance, "quantity", recorder.decimals[recorder.class_of(issuance)])
+            if recorder.class_of(issuance) != name or (total > units and not is_shared):
                 raise not_adding_up(item, "it results in more shares than were exercised, or in another class")
-            if total < units:
-                self._warnings.add("an exercise results in fewer shares than options", item.id)
-            self._recorder.record(item, Certificates(Occasion.EXERCISE, (), issued, grant))
-        return results
+            self._pools.follow(issuance)
+        if 0 < total < units:
+            self._warnings.add("an exercise results in fewer shares than options", item.id)
+            self._pools.retire(item.text("security_id"), units - total)
+        if issued:
+            recorder.record(item, Certificates(Occasion.EXERCISE, (), issued, grant))
+        return now
 
     def change(self, group: Sequence[Item]) -> list[str]:
         """End the certificates of transactions that have the same successors."""
         recorder, first = self._recorder, group[0]
         occasion, ended, balances, moved = OCCASIONS[first.type], [], {}, Fraction(0)
+        parts, holders = dict[Item, int](), set[bytes]()
         for item in group:
             if (security := item.text("security_id")) not in self.live:
                 raise not_adding_up(item, f"security {security} is ended twice")
@@ -104,23 +117,36 @@ class Stock:
             if balance := item.text("balance_security_id", ""):
                 balances[balance] = self._certificate(item, balance, source.label)
                 kept = balances[balance].quantity
+                self._pools.follow(recorder.issuances[balance], security)
             if taken + kept != source.quantity:
                 whole, part, rest = (
                     exact_text(Fraction(each, 10**decimals)) for each in (source.quantity, taken, kept)
                 )
                 raise not_adding_up(item, f"{source.label} has {whole} shares, but {part} leave it and {rest} remain")
             ended.append(source.label)
+            parts[item] = taken
+            holders.add(source.holder)
             moved += taken * self._awaiting.pop(security, Fraction(1))
         results = list(dict.fromkeys(each for item in group for each in item.texts("resulting_security_ids")))
         issued = [self._certificate(first, each) for each in results]
+        for each in results:
+            self._pools.follow(recorder.issuances[each], security)
+        if first.type == "TX_STOCK_CONSOLIDATION" and len(holders | {each.holder for each in issued}) > 1:
+            raise not_adding_up(first, "it consolidates the certificates of several stakeholders")
         if occasion is Occasion.REISSUE and first.has("split_transaction_id"):
             occasion, total = Occasion.SPLIT, sum(each.quantity for each in issued)
             if abs(total - moved) >= len(group) * 10**decimals or any(each.asset != source.asset for each in issued):
                 raise not_adding_up(first, f"the successors of {source.label} do not fit the ratio of the split")
         price = price_of(first, "price") if occasion is Occasion.REPURCHASE else ""
         recorder.record(first, Certificates(occasion, tuple(ended), (*issued, *balances.values()), _note(first), price))
-        for item in group[1:]:
+        for item, taken in parts.items():
             _note(item)
+            if occasion is Occasion.CANCELLATION:
+                self._pools.cancel(item, item.text("security_id"), taken)
+            elif occasion is Occasion.RETRACTION:
+                self._pools.give_back(item, item.text("security_id"), taken)
+            elif occasion is Occasion.REPURCHASE:
+                self._pools.retire(item.text("security_id"), taken)
         return [*results, *balances]
 
     def split(self, item: Item, asset: bytes, ratio: Fraction, reissued: set[str]) -> None:
@@ -138,6 +164,15 @@ class Stock:
             self._recorder.record(item, Certificates(Occasion.SPLIT, (source.label,), (after,) * bool(quantity)))
             if not quantity:
                 del self.live[security]
+
+
+def parts_of_consolidation(item: Item) -> list[Item]:
+    """Return a transaction for each certificate that a consolidation ends, as OCF 1.2 would state it."""
+    if not (securities := item.texts("security_ids")):
+        raise item.error("security_ids is missing")
+    shared = {"date": item.text("date"), "resulting_security_ids": [item.text("resulting_security_id")]}
+    shared["reason_text"] = item.text("reason_text", "") or "consolidation"
+    return [item.derived(item.type, security_id=each, **shared) for each in securities]
 
 
 def _note(item: Item) -> str:

@@ -4,24 +4,39 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import replace
+from enum import StrEnum
 from fractions import Fraction
 from hashlib import sha256
 from typing import Any, Final
 
+from p2pledger.market.conditions.options import GrantRow
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.vesting import Allocation, Trigger, VestingCondition
+from p2pledger.primitives.market.vesting import Allocation, Instalment, Trigger, VestingCondition
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.ocf.package import Item
 
 NO_CURRENCY: Final = "XXX"
 """ISO 4217's code for no currency, with which an export fills the required prices that the ledger does not know."""
-DECIMALS_COMMENT: Final = "decimals: "
-"""Begins the comment in which an export states the decimals of a class."""
-RECORDED_COMMENT: Final = "recorded on: "
-"""Begins the comment of a vesting start that was recorded after its grant, or of a backdated vesting event."""
-UNCOUNTED_COMMENT: Final = "warrants, convertibles or appreciation rights are left out since: "
-"""Begins the issuer's comment, if its import did not keep all rights to shares."""
+
+
+class Remark(StrEnum):
+    """The beginnings of the comments in which an export states what OCF 1.2 has no field for."""
+
+    DECIMALS = "decimals: "
+    """of a class"""
+    RECORDED = "recorded on: "
+    """a vesting start after its grant, a backdated vesting event, or the vesting of an older certificate"""
+    UNCOUNTED = "warrants, convertibles or appreciation rights are left out since: "
+    EXPIRY = "the holder left; day of leaving, and expiration before it: "
+    EXTENDED = "a stop or an outage delayed the expiration until: "
+    STOPPED = "vesting stopped on: "
+    RELEASED = "vesting ended on: "
+    OUTLIVES = "vesting continues after the end of this certificate"
+    INHERITED = "vestings continue those of an earlier certificate"
+
+
 _TRIGGERS: Final = {
     Trigger.START: "VESTING_START_DATE",
     Trigger.DATE: "VESTING_SCHEDULE_ABSOLUTE",
@@ -39,6 +54,24 @@ _DAYS_OF_MONTH: Final = (
 def clipped(text: str, limit: int) -> str:
     """Return at most so many bytes of a text."""
     return text.encode()[:limit].decode(errors="ignore")
+
+
+def is_remark(comment: str) -> bool:
+    return comment.startswith(tuple(Remark))
+
+
+def remarked(item: Item, remark: Remark) -> list[str]:
+    """Return the rest of each comment that begins with a remark."""
+    return [each.removeprefix(remark) for each in item.raw_texts("comments") if each.startswith(remark)]
+
+
+def day_in_comment(item: Item, text: str) -> int:
+    return item.derived(item.type, comments=text).day("comments")
+
+
+def remarked_day(item: Item, remark: Remark) -> int:
+    """Return 0 if there is no such remark."""
+    return max((day_in_comment(item, each) for each in remarked(item, remark)), default=0)
 
 
 def units_of(item: Item, name: str, decimals: int) -> int:
@@ -73,9 +106,15 @@ def condition_name(identifier: str) -> str:
 
 def read_terms(terms: Item, decimals: int) -> tuple[Allocation, tuple[VestingCondition, ...]]:
     terms.skip("name", "description")
-    conditions = tuple(_read_condition(each, decimals) for each in terms.parts("vesting_conditions"))
-    if not conditions:
+    groups = [_with_cliff(each, _read_condition(each, decimals)) for each in terms.parts("vesting_conditions")]
+    if not groups:
         raise terms.error("vesting_conditions is missing")
+    first = {group[-1].name: group[0].name for group in groups}
+    conditions = tuple(
+        replace(each, next=tuple(first.get(name, name) for name in each.next)) if each is group[-1] else each
+        for group in groups
+        for each in group
+    )
     return terms.choice("allocation_type", Allocation.__members__), conditions
 
 
@@ -101,9 +140,54 @@ def _read_condition(item: Item, decimals: int) -> VestingCondition:
     return VestingCondition(condition_name(item.text("id")), kind, next=following, **more)
 
 
+def _with_cliff(item: Item, condition: VestingCondition) -> list[VestingCondition]:
+    """Return a periodic condition after a cliff of its own, as OCF 1.2 states one.
+
+    Later drafts have ``cliff_installment``, and the coalition's sample company has a ``cliff_condition``.
+    """
+    if not condition.after:
+        return [condition]
+    period = item.part("trigger").part("period")
+    count = period.integer("cliff_installment") if period.has("cliff_installment") else 0
+    if item.has("cliff_condition"):
+        cliff = item.part("cliff_condition").part("period")
+        count, rest = divmod(cliff.integer("length"), condition.length or 1)
+        if rest or cliff.text("type") != period.text("type") or period.has("cliff_installment"):
+            raise item.error("cliff_condition is no whole number of periods, or comes with cliff_installment")
+    if count < 2:
+        return [condition]
+    portion = Fraction(condition.numerator, condition.denominator)
+    if count > condition.occurrences or portion * count > 1:
+        raise item.error(f"the cliff of {condition.name} is after its last instalment")
+
+    def part(share: Fraction, **changes: Any) -> VestingCondition:
+        return replace(condition, numerator=share.numerator, denominator=share.denominator, **changes)
+
+    first = part(portion * count, quantity=condition.quantity * count, length=condition.length * count, occurrences=1)
+    if count == condition.occurrences:
+        return [first]
+    first = replace(first, name=condition_name(f"{condition.name}/cliff"), next=(condition.name,))
+    later = portion / ((1 - portion * count) or 1) if condition.of_remainder else portion
+    return [first, part(later, after=first.name, occurrences=condition.occurrences - count)]
+
+
+def remaining(row: GrantRow, day: int) -> list[Instalment]:
+    """Return the outstanding options of a grant as instalments: those exercisable on a day, and the later ones."""
+    found, total, taken = [Instalment(day, row.exercisable(day))], row.accelerated, max(row.vested(day), row.exercised)
+    for each in row.instalments():
+        total = min(total + each.quantity, row.quantity - row.cancelled)
+        if each.day > day and total > taken:
+            found.append(Instalment(each.day, total - taken))
+            taken = total
+    return [each for each in found if each.quantity]
+
+
 def read_vestings(vestings: Sequence[Item], decimals: int) -> tuple[VestingCondition, ...]:
-    """Return a list of dates and amounts as a chain of conditions."""
-    dated = sorted((each.day("date"), units_of(each, "amount", decimals)) for each in vestings)
+    return chain_of(sorted((each.day("date"), units_of(each, "amount", decimals)) for each in vestings))
+
+
+def chain_of(dated: Sequence[tuple[int, int]]) -> tuple[VestingCondition, ...]:
+    """Return days and quantities as a chain of conditions."""
     return tuple(
         VestingCondition(str(at), Trigger.DATE, quantity=units, day=day, next=(str(at + 1),) * (at < len(dated)))
         for at, (day, units) in enumerate(dated, 1)

@@ -15,7 +15,7 @@ from p2pledger.market.conditions.restrictions import restriction_of
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.responses.cap_table import CapTable, Grants, JournalLine, JournalPage, Vesting
+from p2pledger.primitives.responses.cap_table import CapTable, Grants, JournalLine, JournalPage, Records, Vesting
 from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day
 from p2pledger.primitives.schema.fields import Blob
@@ -88,6 +88,11 @@ def grants(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> G
     return _on_day(look, company, day, Grants, "option_grants", day, after)
 
 
+def records(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> Records:
+    """The open SAFEs, notes, warrants and vesting shares, now or at the end of another UTC day."""
+    return _on_day(look, company, day, Records, "cap_table_records", day, after)
+
+
 def vesting(look: Look, company: Account, label: Label) -> Vesting:
     """An option grant with its instalments."""
     found: Vesting = look.view("grant_vesting", company, label, 0)
@@ -130,6 +135,7 @@ _TAG: Final = "Companies"
 RESOURCES: Final[tuple[Resource, ...]] = (
     read("/companies/{company}", cap_table, _TAG),
     read("/companies/{company}/grants", grants, _TAG),
+    read("/companies/{company}/records", records, _TAG),
     read("/companies/{company}/vesting", vesting, _TAG),
     read("/companies/{company}/chain", certificate_chain, _TAG),
     read("/companies/{company}/history", company_history, _TAG),

@@ -59,6 +59,16 @@ def vesting(world, label="EC-1", day=0, of=ISSUER, reader="issuer"):
     return view(world, lines.Vesting, "grant_vesting", of, label, day, reader=reader)
 
 
+def records(world, day=0, reader="issuer"):
+    """Return the records by label."""
+    assert check_invariants(world.version) == []
+    found, after = {}, None
+    while after != b"":
+        page = view(world, lines.Records, "cap_table_records", ISSUER, day, after or b"", reader=reader)
+        found, after = found | {each.label: each for each in page.lines}, page.next
+    return found
+
+
 def journal(world, of=ISSUER, reader="issuer"):
     found = []
     while page := view(world, lines.JournalPage, "cap_table_journal", of, len(found) + 1, reader=reader).lines:

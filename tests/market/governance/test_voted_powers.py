@@ -225,7 +225,7 @@ GRANTS_NO_POWER = """
     leave_campaign
     withdraw_subscription
     cancel_options exercise_options grant_options import_history issue_imported record_vesting set_option_pool
-    set_share_class
+    set_share_class add_record end_record record_leaver vest_record
     append_entry close_channel open_channel
 """
 

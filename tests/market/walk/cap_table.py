@@ -5,6 +5,7 @@ from dataclasses import replace
 from p2pledger.market.conditions.certificates import CompanyRow, HolderRow, class_of
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.features.cap_table.classes import pools_of
+from p2pledger.market.features.cap_table.records import RecordRow
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market.buckets import Bucket
@@ -27,6 +28,8 @@ def draw(room, kind):
         converts_to = SHARE if asset != SHARE or room.one_in(10) else b""
         authorised = room.pick((0, 0, 0, 25_000, 10**7))
         drawn = [operations.SetShareClass(asset, "A class", "S", authorised, converts_to=converts_to)]
+    elif kind in (operations.AddRecord, operations.VestRecord, operations.EndRecord):
+        drawn = [_of_record(room, kind)]
     elif kind is operations.SetOptionPool:
         drawn = [kind(SHARE, room.pick(("one", "two")), room.pick((10, 1_000, 50_000)))]
     elif kind is operations.GrantOptions or not grants:
@@ -36,6 +39,9 @@ def draw(room, kind):
         named, quantity = (row.terms.asset, row.terms.grant), room.amount(row.outstanding)
         if kind is operations.ExerciseOptions:
             drawn = [kind(*named, quantity, money=OTHER_CASH if room.one_in(8) else b"")]
+        elif kind is operations.RecordLeaver:
+            reason = room.pick(tuple(operations.LeavingReason))
+            drawn = [kind(*named, reason, room.pick((0, 0, room.today + 1)), room.one_in(3))]
         elif kind is operations.CancelOptions:
             drawn = [kind(*named, room.pick((0, quantity)), room.one_in(3))]
         else:
@@ -50,9 +56,22 @@ def _grant(room):
     quantity, price = room.pick((7, 480, 9_000)), room.pick((0, 10**4, 25 * 10**6, 10**10))
     made = operations.GrantOptions(SHARE, f"EC-{room.salt()[-4:].hex()}", room.person(), quantity, price, CASH, pool)
     made = replace(made, expiry_day=room.pick((0, room.today, room.today + 3, room.today + 90)))
+    if room.stage.rules_version >= 6 and not room.one_in(3):
+        window = operations.ExerciseWindow(operations.LeavingReason.ANY, room.pick((0, 2)), operations.PeriodUnit.DAYS)
+        made = replace(made, windows=(window,))
     if room.one_in(3):
         return made
     return replace(made, start_day=room.today - room.pick((0, 28, 58, 200)), months=8, cliff_months=room.pick((0, 2)))
+
+
+def _of_record(room, kind):
+    labels = [row.terms.label for _, row in room.books.rows(RecordRow)]
+    if kind is operations.AddRecord or not labels:
+        terms = f"W-{room.salt()[-4:].hex()}", operations.RecordKind.WARRANT, room.person(), SHARE, 480
+        return operations.AddRecord(ISSUER, *terms, expiry_day=room.pick((0, room.today + 2)), months=8)
+    if kind is operations.VestRecord:
+        return kind(ISSUER, room.pick(labels), asset=SHARE, accelerated=room.amount(480))
+    return kind(ISSUER, room.pick(labels))
 
 
 def _imported(room, kind):

@@ -4,19 +4,20 @@ import json
 from copy import deepcopy
 from dataclasses import replace
 
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.cap_table import MAX_IMPORTED, ImportedHolding, ImportHistory, IssueImported
 from p2pledger.primitives.market.cap_table_events import decode_event
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.responses.cap_table import CapTable, Grants
+from p2pledger.primitives.responses.cap_table import CapTable, Grants, Records
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.ocf.export import package_of
 from p2pledger.services.ocf.importer import made_up_isin
-from p2pledger.services.ocf.package import files_of, read_package, write_files
+from p2pledger.services.ocf.package import Package, files_of, read_package, write_files
 from p2pledger.services.ocf.recorder import Identities
 from p2pledger.services.ocf.replay import Replay
 from p2pledger.services.ocf.translation import translate
 from tests.market.cap_table.company import ISSUER, define, journal, table
-from tests.market.market_world import CASH, DAY_MS, START_MS, account, founded
+from tests.market.market_world import DAY_MS, START_MS, account, founded
 
 TODAY = START_MS // DAY_MS
 
@@ -29,10 +30,11 @@ def stock(date, label, holder, quantity, share_class="common", **more):
 
 
 def grant(date, label, holder, quantity, **more):
-    terms = {"compensation_type": "OPTION", "exercise_price": yuan("0.5"), "expiration_date": None, **more}
+    terms = {"compensation_type": "OPTION", "exercise_price": yuan("0.5"), "expiration_date": None}
+    terms |= {"stock_plan_id": "plan", "termination_exercise_windows": [], **more}
     return transaction(
         "EQUITY_COMPENSATION_ISSUANCE", date, label, custom_id=label, stakeholder_id=holder, quantity=str(quantity),
-        stock_plan_id="plan", security_law_exemptions=[], termination_exercise_windows=[], **terms,
+        security_law_exemptions=[], **terms,
     )  # fmt: skip
 
 
@@ -126,7 +128,7 @@ _ITEMS = {
         grant("2022-01-15", "E-1", "bob", 1_000, vesting_terms_id="terms"),
         transaction("VESTING_START", "2021-11-30", "E-1", vesting_condition_id="start"),
         grant("2022-01-15", "E-2", "bob", 100, expiration_date="2022-12-31"),
-        grant("2022-02-01", "E-3", "bob", 50, compensation_type="RSU", vestings=_VESTINGS),
+        grant("2022-02-01", "E-3", "bob", 50, compensation_type="RSU", exercise_price=None, vestings=_VESTINGS),
         transaction(
             "EQUITY_COMPENSATION_EXERCISE", "2022-07-01", "E-1", quantity="200", resulting_security_ids=["C-5"]
         ),
@@ -159,22 +161,27 @@ _ITEMS = {
 }  # fmt: skip
 
 
-def lantern(path, *more, change=lambda items: None):
+def lantern(path, *more, change=lambda items: None, issuer=_ISSUER):
     """Write the company with further transactions, after ``change`` has edited its objects. Return the path."""
     items = deepcopy(_ITEMS)
-    items["transactions"] += more
+    items["transactions"] += deepcopy(more)
     change(items)
-    write_files(files_of(_ISSUER, items, "2025-01-01", "2025-01-01T00:00:00Z"), path)
+    write_files(files_of(issuer, items, "2025-01-01", "2025-01-01T00:00:00Z"), path)
     return path
 
 
 class Imported:
     """A package translated for the issuer of a ``World``. Stakeholders with ids of accounts keep these."""
 
-    def __init__(self, path, today=TODAY):
-        self.package, self.names = read_package(path), {}
-        self.plan = translate(self.package, Identities(ISSUER, self.account, self.asset, lambda _: CASH), today)
-        self.package.note_unread()
+    def __init__(self, path, today=TODAY, rules_version=NEWEST_RULES, ignored=()):
+        self.package, self.names, self.rules_version = (
+            path if isinstance(path, Package) else read_package(path),
+            {},
+            rules_version,
+        )
+        identities = Identities(ISSUER, self.account, self.asset, lambda currency: asset_id(f"{currency}@ICBC"))
+        self.plan = translate(self.package, identities, today, rules_version, ignored)
+        self.package.raise_errors()
         self.warnings, self.omitted = self.package.warnings.lines(), self.package.omitted.lines()
 
     def account(self, identifier):
@@ -195,7 +202,7 @@ class Imported:
 
     def entered(self):
         """Return a world with the company on its ledger."""
-        world, entries = founded(), self.plan.entries
+        world, entries = founded(rules_version=self.rules_version), self.plan.entries
         for name, decimals in self.plan.decimals.items():
             define(world, self.asset(name), decimals)
         for first in range(0, len(entries), MAX_IMPORTED):
@@ -217,7 +224,12 @@ def summary(made):
     """Return all that the views say of a replayed company, but for the shape of its journal."""
     found = made.respond(CapTable, "cap_table", ISSUER, b"")
     grants = sorted(made.respond(Grants, "option_grants", ISSUER, 0, b"").lines, key=lambda each: each.label)
-    return replace(found, name="", entries=0, classes=frozenset(found.classes)), grants
+    records = {each.label: each for each in made.respond(Records, "cap_table_records", ISSUER, 0, b"").lines}
+    return replace(found, name="", entries=0, classes=frozenset(found.classes)), grants, records
+
+
+def cancel(security, quantity, date="2024-08-01", kind="STOCK", **more):
+    return transaction(f"{kind}_CANCELLATION", date, security, quantity=str(quantity), reason_text="", **more)
 
 
 def exported(world, path):

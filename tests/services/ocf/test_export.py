@@ -7,12 +7,18 @@ import pytest
 from p2pledger.primitives.chain.transactions import Issue, Redeem, Transfer
 from p2pledger.primitives.market.cap_table import (
     CancelOptions,
+    EndRecord,
     ExerciseOptions,
     GrantKind,
+    LeavingReason,
+    RecordEnding,
+    RecordLeaver,
     RecordVesting,
     SetOptionPool,
     SetShareClass,
+    VestRecord,
 )
+from p2pledger.primitives.market.orders import StopMarket
 from p2pledger.primitives.market.vesting import monthly
 from p2pledger.primitives.text.dates import day_text
 from tests.market.cap_table.company import (
@@ -22,16 +28,21 @@ from tests.market.cap_table.company import (
     COMMON,
     DAVE,
     GRANT,
+    ISSUER,
     PREFERRED,
     company,
     define,
     journal,
+    records,
     table,
 )
 from tests.market.cap_table.test_grants import MILESTONES
-from tests.market.market_world import DAY_MS, SHARE
+from tests.market.cap_table.test_leavers import WITH_WINDOWS
+from tests.market.cap_table.test_records import SAFE, WARRANT, founders_vesting
+from tests.market.market_world import DAY_MS, HOUR_MS, SHARE, account
 from tests.market.reorganising import MANDATORY, NEW_SHARE, announce, carry_out, reorganise, with_outturns
-from tests.services.ocf.packages import TODAY, Imported, exported, lantern, replay, summary
+from tests.services.ocf.packages import TODAY, Imported, documents, exported, lantern, replay, summary
+from tests.services.ocf.start_up import start_up
 
 
 def made_on_the_ledger(*, is_merged=False):
@@ -60,10 +71,51 @@ def made_on_the_ledger(*, is_merged=False):
     return world
 
 
-@pytest.fixture(params=["lantern", "ledger", "merged", "acme", "one_grant"], scope="module")
+def with_records_and_leavers():
+    world = with_outturns(company())
+    founder = founders_vesting(world, conditions=MILESTONES, months=0, cliff_months=0, start_day=0)
+    world.do([SAFE, WARRANT, replace(WITH_WINDOWS, start_day=TODAY - 400)], "issuer")
+    world.pass_days(1)
+    world.do([founder, VestRecord(ISSUER, founder.label, "start", TODAY - 3)], "issuer")
+    world.do(RecordLeaver(SHARE, "EC-1", LeavingReason.VOLUNTARY_OTHER), "issuer")
+    world.do(Transfer(ALICE, BOB, SHARE, 100), "alice")  # Her certificate ends, but not its vesting.
+    reorganise(world, MANDATORY["split"])
+    world.do(VestRecord(ISSUER, founder.label, asset=SHARE, accelerated=7), "issuer")
+    world.do(RecordLeaver(SHARE, "EC-1", LeavingReason.ANY, TODAY + 6, True), "issuer", "bob")
+    balance = replace(SAFE, label="SAFE-2", paid="1000 USD")
+    world.do([balance, EndRecord(ISSUER, SAFE.label, balance="SAFE-2", reason="repaid")], "issuer")
+    world.pass_days(1)
+    world.do([VestRecord(ISSUER, founder.label, stop=True), Issue(SHARE, DAVE, 50)], "issuer")
+    [issued] = journal(world)[-1].issued
+    world.do([EndRecord(ISSUER, "SAFE-2", RecordEnding.CONVERSION, (issued.label,)), SAFE], "issuer")
+    world.pass_days(9)
+    return world
+
+
+def with_a_window_that_ends_in_a_stop():
+    world, midnight_ms = company(), (TODAY + 1) * DAY_MS
+    world.do(WITH_WINDOWS, "issuer")
+    world.do(RecordLeaver(SHARE, "EC-1", LeavingReason.ANY, TODAY, True), "issuer", "bob")
+    stop = StopMarket(account("regulator"), account("court"), bytes(16), midnight_ms + HOUR_MS)
+    world.do(stop, "regulator", "court", at_ms=midnight_ms - HOUR_MS)
+    world.wait_until(midnight_ms + 2 * HOUR_MS)
+    world.do(ExerciseOptions(SHARE, "EC-1", 4), "bob")
+    world.pass_days(3)
+    return world
+
+
+@pytest.fixture(
+    params=["lantern", "start_up", "records", "stopped", "ledger", "merged", "acme", "one_grant"], scope="module"
+)
 def export(request, tmp_path_factory):
     if request.param == "lantern":
         world = Imported(lantern(tmp_path_factory.mktemp("lantern"))).entered()
+    elif request.param == "start_up":
+        world = Imported(start_up(tmp_path_factory.mktemp("start_up"))).entered()
+    elif request.param == "stopped":
+        world = with_a_window_that_ends_in_a_stop()
+    elif request.param == "records":
+        world = with_records_and_leavers()
     elif request.param in ("acme", "one_grant"):
         world = Imported(request.getfixturevalue("shared_data") / "ocf" / request.param).entered()
     else:
@@ -88,4 +140,15 @@ def test_importing_an_export_gives_the_same_cap_table_on_every_day(export):
     replayed = summary(again.at(day_text(today.day)))[0]
     assert replayed.stakes == tuple(replace(each, name="") for each in today.stakes)
     assert (replayed.classes, replayed.pools) == (frozenset(today.classes), today.pools)
+    assert summary(again.at(day_text(today.day)))[2] == records(world)
     assert again.warnings == ()
+
+
+def test_an_export_states_windows_and_vesting_in_the_fields_of_the_standard(tmp_path):
+    [*_, file, _] = documents(exported(with_records_and_leavers(), tmp_path))
+    [grant] = [each for each in file["items"] if each["object_type"] == "TX_EQUITY_COMPENSATION_ISSUANCE"]
+    assert (grant["expiration_date"], len(grant["termination_exercise_windows"])) == (day_text(TODAY + 6), 7)
+    # Half of 1,000 shares vest ten days after the start, and the other half awaits an event.
+    balance = next(each for each in file["items"] if "vestings" in each)
+    expected = [{"date": day_text(TODAY + 1), "amount": "0"}, {"date": day_text(TODAY + 7), "amount": "500"}]
+    assert (balance["quantity"], balance["vestings"]) == ("900", expected)

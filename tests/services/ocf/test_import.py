@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import shutil
 import zipfile
 from itertools import groupby
@@ -13,7 +14,7 @@ from p2pledger.primitives.responses.cap_table import Vesting
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.ocf.package import MANIFEST, read_package
 from tests.market.cap_table.company import ISSUER, journal, table, vesting
-from tests.services.ocf.packages import Imported, grant, lantern, ratio, replay, stock, summary, transaction
+from tests.services.ocf.packages import Imported, cancel, grant, lantern, ratio, replay, stock, summary, transaction
 
 
 def certificates(found, names):
@@ -39,8 +40,10 @@ def test_acme_has_the_certificates_of_the_coalitions_validator_on_each_day(share
     for date, expected in days.items():
         assert certificates(summary(replay(entries, decimals, imported.at(date).day))[0], imported.names) == expected
     assert certificates(table(world), imported.names) == days["2023-06-15"]
-    flaws = ("MD5", "cliff_condition", "valuation_id", "no field split_transaction_id", "empty balance", "never issued")
+    flaws = ("MD5", "empty balance", "never issued")
     assert [flaw for flaw in flaws if flaw not in str(imported.warnings)] == []
+    first = vesting(world).instalments[0]
+    assert (day_text(first.day), first.quantity) == ("2020-06-01", "180000"), "the cliff, after a split"
 
 
 def test_one_grant_vests_as_in_the_coalitions_fixture(shared_data):
@@ -57,10 +60,11 @@ def test_each_object_of_the_catalogue_is_read_named_or_refused(shared_data, tmp_
     terms = [each for name, file in catalogue.items() if name.startswith("VestingTerms") for each in file["items"]]
     grants = [grant("2015-01-01", f"G-{at}", "bob", 100, vesting_terms_id=each["id"]) for at, each in enumerate(terms)]
     others = catalogue["Transactions.ocf.json"]["items"]
-    others = {each["object_type"]: each for each in others if each["object_type"].startswith(("TX_WARR", "TX_CONV"))}
-    others = [{**each, "security_id": kind} for kind, each in others.items()]
+    others = [each for each in others if each["object_type"] in ("TX_WARRANT_ISSUANCE", "TX_CONVERTIBLE_ISSUANCE")]
+    others = json.loads(re.sub(r'(converts_to_stock_class_id": )"[^"]*"', r'\1"common"', json.dumps(others)))
+    others = [{**each, "security_id": each["id"], "stakeholder_id": "carol", "date": "2021-01-01"} for each in others]
     imported = Imported(lantern(tmp_path, *grants, *others, change=lambda items: items["vesting_terms"].extend(terms)))
-    assert all(each["object_type"] in str(imported.omitted) for each in others)
+    assert len(summary(imported.at("2021-01-01"))[2]) == len(others) > 5
     assert len(summary(imported.at("2015-01-01"))[1]) == len(terms) == 7
 
 
@@ -95,20 +99,18 @@ def test_a_history_gives_the_cap_table_of_each_day(tmp_path):
         ("2023-02-01", "750"),
     ]
     assert (before.grant.exercisable, after.grant.exercisable, after.grant.price) == ("600", "900", "0.33333334")
-    assert "TX_WARRANT_ISSUANCE: WARRANT_ISSUANCE W-1 2024-07-01" in imported.omitted
+    assert [*summary(imported.at("2024-07-01"))[2]] == ["W-1"]
     assert [line.partition(":")[2] for line in imported.warnings] == [" C-2, C-5, C-6", " C-6"]
     assert table(imported.entered()).stakes[0].unissued == "0"
 
 
-def test_fully_diluted_is_flagged_from_the_first_right_that_an_import_does_not_keep(tmp_path):
-    imported = Imported(lantern(tmp_path))
+@pytest.mark.parametrize("rules_version", [5, 6])
+def test_fully_diluted_is_flagged_from_the_first_right_that_it_leaves_out(tmp_path, rules_version):
+    imported = Imported(lantern(tmp_path), rules_version=rules_version)
+    assert ("TX_WARRANT_ISSUANCE: WARRANT_ISSUANCE W-1 2024-07-01" in imported.omitted) == (rules_version == 5)
     tables = [summary(imported.at(each))[0] for each in ("2024-06-30", "2024-07-01")]
     assert [each.has_uncounted_rights for each in tables] == [False, True]
     assert table(imported.entered()).has_uncounted_rights
-
-
-def cancel(security, quantity, date="2024-08-01", kind="STOCK", **more):
-    return transaction(f"{kind}_CANCELLATION", date, security, quantity=str(quantity), reason_text="", **more)
 
 
 def exercise(security, quantity, *results):

@@ -32,6 +32,7 @@ def company(cluster: Cluster, web: Web) -> None:
     do.grant_options(
         asset=SHARE, grant=GRANT, holder="broker-1", quantity=9, price=2, money=CNY, expiry_day=day(30)
     ).check()
+    do.add_record(company="broker-8", label=GRANT, kind="safe", holder="broker-1", paid="5000 USD").check()
     offered = {"by": "broker-8", "security": SHARE, "quantity": 100, "price": 1, "money": CNY, "registration": "R-1"}
     times = {"withdraw_until_ms": "1h", "closes_ms": "1d", "milestones": "launch,100,60d"}
     campaign = do.open_campaign(**offered, **times, target=1, upfront_percent=0).check().made
@@ -60,6 +61,7 @@ def test_responses_fit_their_schemas(web: Web) -> None:
     for path, query in (
         ("/companies/{company}", {"day": str(TODAY + timedelta(1))}),
         ("/companies/{company}/grants", {}),
+        ("/companies/{company}/records", {}),
         ("/companies/{company}/history", {}),
         ("/companies/{company}/chain", {"label": "CS-4"}),
         ("/companies/{company}/vesting", {"label": GRANT}),
@@ -84,9 +86,14 @@ def test_a_closed_network_shows_each_reader_its_own_part(web: Web, readers: list
 
     assert [len(each["stakes"]) for each in seen("companies/broker-8")] == [4, 1, 0]
     assert [len(each["lines"]) for each in seen("companies/broker-8/grants")] == [1, 1, 0]
+    assert [[line["paid"] for line in each["lines"]] for each in seen("companies/broker-8/records")] == [
+        ["5000 USD"],
+        ["5000 USD"],
+        [],
+    ]
     assert [bool(each["lines"]) for each in seen("companies/broker-8/history")] == [True, False, False]
     assert [len(each["sales"]) for each in seen(f"instruments/{SHARE}/share-terms")] == [2, 2, 0]
-    for path in ("", "/grants"):
+    for path in ("", "/grants", "/records"):
         assert statuses(f"companies/broker-8{path}?day={TODAY + timedelta(1)}") == [200, 403, 403]
     assert statuses(f"companies/broker-8/vesting?label={quote(GRANT)}") == [200, 200, 403]
     assert statuses("parties/broker-1/decisions") == [403, 200, 403]

@@ -54,6 +54,28 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Adds the next legs to an incomplete instruction."""
+    def add_record(
+        self, /, *,
+        company: str | bytes,
+        label: _Number,
+        kind: str | int,
+        holder: str | bytes,
+        asset: str | bytes | None = None,
+        quantity: _Number | None = None,
+        paid: _Number | None = None,
+        exercise_price: _Number | None = None,
+        expiry_day: _Number | None = None,
+        terms: _Number | None = None,
+        start_day: _Number | None = None,
+        months: _Number | None = None,
+        cliff_months: _Number | None = None,
+        every_months: _Number | None = None,
+        allocation: str | int | None = None,
+        conditions: str | Sequence[_Record] | None = None,
+        details: _Number | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Adds a SAFE, a note, a warrant or the vesting of issued shares to a cap table. Signed by the company."""
     def admit_trader(
         self, /, *,
         venue: str | bytes,
@@ -614,6 +636,18 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Closes a link to new transfers. Signed by ``depository``, which keeps either of the two registers."""
+    def end_record(
+        self, /, *,
+        company: str | bytes,
+        label: _Number,
+        ending: str | int | None = None,
+        successors: str | Sequence[_Number] | None = None,
+        balance: _Number | None = None,
+        trigger: _Number | None = None,
+        reason: _Number | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Ends a record. Its successors must exist already, because it issues nothing. Signed by the company."""
     def end_repo(
         self, /, *,
         repo: str | bytes | int,
@@ -765,6 +799,7 @@ class Operations(Generic[_T]):
         every_months: _Number | None = None,
         allocation: str | int | None = None,
         conditions: str | Sequence[_Record] | None = None,
+        windows: str | Sequence[_Record] | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Grants options on new shares of a class. Signed by the issuer."""
@@ -1270,6 +1305,17 @@ class Operations(Generic[_T]):
     ) -> _T:
         """Reports the end-of-day holdings of the external register behind a mirror. Signed by the mirror's
         depository."""
+    def record_leaver(
+        self, /, *,
+        asset: str | bytes,
+        grant: _Number,
+        reason: str | int,
+        last_day: _Number | None = None,
+        with_holder: bool | str | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Cancels the unvested options of a holder who leaves today, and starts the exercise window of the vested
+        ones."""
     def record_vesting(
         self, /, *,
         asset: str | bytes,
@@ -1972,6 +2018,19 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Withdraws a whole stake. Signed by ``account``, its owner."""
+    def vest_record(
+        self, /, *,
+        company: str | bytes,
+        label: _Number,
+        condition: _Number | None = None,
+        day: _Number | None = None,
+        asset: str | bytes | None = None,
+        accelerated: _Number | None = None,
+        stop: bool | str | None = None,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Records a vesting start, an event or an acceleration of a record, or stops its vesting. Signed by the
+        company."""
     def vote_in_campaign(
         self, /, *,
         investor: str | bytes,

@@ -223,7 +223,7 @@ class Services:
             self._books.issue(_INVESTOR, _COMMON, -60, day)
         self._ask(
             "company",
-            "cap_table cap_table_journal option_grants grant_vesting",
+            "cap_table cap_table_journal cap_table_records option_grants grant_vesting",
             company=_COMPANY,
             label=label,
             day=today,

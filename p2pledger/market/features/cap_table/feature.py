@@ -17,7 +17,7 @@ from p2pledger.market.conditions.certificates import (
 from p2pledger.market.conditions.options import GrantRow
 from p2pledger.market.conditions.retired import remember
 from p2pledger.market.feature import Feature, NotApplicable, Retention, View
-from p2pledger.market.features.cap_table import classes, grants, history, views
+from p2pledger.market.features.cap_table import classes, grants, history, leavers, records, views
 from p2pledger.market.features.cap_table.explorer import EXPLORER
 from p2pledger.market.features.cap_table.invariants import check_cap_tables
 from p2pledger.market.features.cap_table.reorganisation import FOLLOWERS
@@ -40,6 +40,12 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: CertificateRow |
     return 1
 
 
+def _expire(books: Books, place: BlockContext, reference: bytes) -> int:
+    """The reference is that of a warrant's record, or of a grant."""
+    records.delete_expired(books, reference)
+    return grants.expire_options(books, place, reference)
+
+
 CAP_TABLE: Final = Feature(
     name="cap_table",
     rows=(
@@ -52,6 +58,8 @@ CAP_TABLE: Final = Feature(
         GrantRow,
         GrantOfClass,
         grants.GrantOfHolder,
+        records.RecordRow,
+        records.SplitRatio,
     ),
     rules={
         operations.SetShareClass: classes.SetShareClassRule(),
@@ -62,14 +70,19 @@ CAP_TABLE: Final = Feature(
         operations.CancelOptions: grants.CancelOptionsRule(),
         operations.ImportHistory: history.ImportHistoryRule(),
         operations.IssueImported: history.IssueImportedRule(),
+        operations.RecordLeaver: leavers.RecordLeaverRule(),
+        operations.AddRecord: records.AddRecordRule(),
+        operations.VestRecord: records.VestRecordRule(),
+        operations.EndRecord: records.EndRecordRule(),
     },
-    scheduled_tasks={DueKind.CERTIFY_HOLDERS: classes.certify_holders, DueKind.OPTION_EXPIRY: grants.expire_options},
+    scheduled_tasks={DueKind.CERTIFY_HOLDERS: classes.certify_holders, DueKind.OPTION_EXPIRY: _expire},
     views=(
         View("cap_table", views.cap_table, (_COMPANY, _AFTER), Tells.OWN),
         View("cap_table_journal", views.cap_table_journal, (_COMPANY, Number("first")), Tells.OWN),
         View("share_certificate", views.certificate, (_COMPANY, _LABEL), Tells.OWN),
         View("option_grants", views.option_grants, (_COMPANY, _DAY, _AFTER), Tells.OWN),
         View("grant_vesting", views.grant_vesting, (_COMPANY, _LABEL, _DAY), Tells.OWN),
+        View("cap_table_records", views.cap_table_records, (_COMPANY, _DAY, Blob("after", 0, 32)), Tells.OWN),
     ),
     indexes=(),
     invariants=(check_cap_tables,),

@@ -60,7 +60,7 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 
 EXPIRED: Final = "expired"
 """The reason of the cancellation by which the journal records an expiry."""
-_IMPORT_DAYS: Final = 30
+IMPORT_DAYS: Final = 30
 """For so long an expiry waits for an unfinished import, which its entry would end. Then it is left to the import."""
 
 
@@ -131,7 +131,7 @@ def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> N
         unschedule(books, row.expiry_ms, DueKind.OPTION_EXPIRY, row.id)
 
 
-def _checked_path(row: GrantRow) -> list[Step]:
+def checked_path(row: GrantRow) -> list[Step]:
     """An event may vest "the whole grant" after other conditions, but time alone must not exceed it."""
     try:
         path = row.path()
@@ -140,6 +140,23 @@ def _checked_path(row: GrantRow) -> list[Step]:
     if not row.events and sum(step.each * len(step.days) for step in path) > row.terms.quantity:
         raise Refused(Reason.BAD_VESTING, "more would vest than is granted")
     return path
+
+
+def with_conditions(terms: GrantOptions, today: int) -> GrantOptions:
+    """Return valid vesting terms with conditions instead of months, or refuse."""
+    try:
+        if terms.months and not terms.conditions:
+            conditions = vesting.monthly(terms.months, terms.cliff_months, terms.every_months)
+            terms = replace(terms, conditions=conditions, start_day=terms.start_day or today)
+            terms = replace(terms, months=0, cliff_months=0, every_months=1)
+        if (terms.months, terms.cliff_months, terms.every_months) != (0, 0, 1):
+            raise ValueError("a cliff or a period needs months, and no conditions")
+        if terms.start_day and not any(each.trigger is Trigger.START for each in terms.conditions):
+            raise ValueError("no condition uses the vesting start")
+        vesting.check_conditions(terms.conditions)
+    except ValueError as error:
+        raise Refused(Reason.BAD_VESTING, str(error)) from None
+    return terms
 
 
 def apply_grant(journal: Journal, terms: GrantOptions) -> GrantOptions:
@@ -155,23 +172,12 @@ def apply_grant(journal: Journal, terms: GrantOptions) -> GrantOptions:
         raise Refused(Reason.BAD_CAP_TABLE_TERMS, "restricted stock units have no price")
     if 0 < terms.expiry_day < journal.day or max(terms.expiry_day, terms.start_day) >= LAST_DAY:
         raise Refused(Reason.WRONG_TIME, "the expiry or the vesting start")
-    try:
-        if terms.months and not terms.conditions:
-            conditions = vesting.monthly(terms.months, terms.cliff_months, terms.every_months)
-            terms = replace(terms, conditions=conditions, start_day=terms.start_day or journal.day)
-            terms = replace(terms, months=0, cliff_months=0, every_months=1)
-        if (terms.months, terms.cliff_months, terms.every_months) != (0, 0, 1):
-            raise ValueError("a cliff or a period needs months, and no conditions")
-        if terms.start_day and not any(each.trigger is Trigger.START for each in terms.conditions):
-            raise ValueError("no condition uses the vesting start")
-        vesting.check_conditions(terms.conditions)
-    except ValueError as error:
-        raise Refused(Reason.BAD_VESTING, str(error)) from None
+    terms = with_conditions(terms, journal.day)
     share = 10 ** require_asset(books, terms.asset).decimals
     row = GrantRow(journal.company, terms, journal.day, share, terms.price, terms.quantity)
     if (earlier := grant_of(books, row.id)) is not None and earlier.outstanding:
         raise Refused(Reason.IDENTIFIER_USED, terms.grant)
-    _checked_path(row)
+    checked_path(row)
     _put(journal, row, terms.quantity)
     if row.expiry_ms:
         schedule(books, row.expiry_ms, DueKind.OPTION_EXPIRY, row.id)
@@ -184,13 +190,16 @@ def _grant_in(journal: Journal, asset: bytes, label: str) -> GrantRow:
 
 
 def apply_vesting(journal: Journal, event: RecordVesting) -> None:
-    row = _grant_in(journal, event.asset, event.grant)
+    _put(journal, after_vesting(_grant_in(journal, event.asset, event.grant), event, journal.day), 0)
+
+
+def after_vesting(row: GrantRow, event: RecordVesting, today: int) -> GrantRow:
     if bool(event.condition) == bool(event.accelerated) or bool(event.condition) != bool(event.day):
         raise Refused(Reason.BAD_VESTING, "give a condition with its day, or an acceleration")
     if event.accelerated:
-        return _put(journal, replace(row, accelerated=row.accelerated + event.accelerated), 0)
+        return replace(row, accelerated=row.accelerated + event.accelerated)
     trigger = next((each.trigger for each in row.terms.conditions if each.name == event.condition), None)
-    if event.day > (LAST_DAY if trigger is Trigger.START else journal.day):
+    if event.day > (LAST_DAY if trigger is Trigger.START else today):
         raise Refused(Reason.WRONG_TIME, "the day has not come")
     if trigger is Trigger.START and not row.terms.start_day:
         row = replace(row, terms=replace(row.terms, start_day=event.day))
@@ -198,9 +207,9 @@ def apply_vesting(journal: Journal, event: RecordVesting) -> None:
         row = replace(row, events=(*row.events, (event.condition, event.day)))
     else:
         raise Refused(Reason.BAD_VESTING, f"no open start or event {event.condition}")
-    if all(step.condition.name != event.condition for step in _checked_path(row)):
+    if all(step.condition.name != event.condition for step in checked_path(row)):
         raise Refused(Reason.BAD_VESTING, f"on that day the terms do not lead to {event.condition}")
-    return _put(journal, row, 0)
+    return row
 
 
 def apply_exercise(journal: Journal, event: ExerciseOptions) -> None:
@@ -258,7 +267,7 @@ def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
             extend(journal, row)
         elif journal.row.is_live:
             cancel(journal, row, EXPIRED)
-        elif place.time_ms < row.expiry_ms + _IMPORT_DAYS * DAY_MS:
+        elif place.time_ms < row.expiry_ms + IMPORT_DAYS * DAY_MS:
             schedule(books, place.time_ms + DAY_MS, DueKind.OPTION_EXPIRY, reference)
     return 1
 

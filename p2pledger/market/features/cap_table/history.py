@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account,
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import Journal, apply_certificates, class_of, make_room, serial_of
 from p2pledger.market.conditions.instruments import circulating
-from p2pledger.market.features.cap_table import classes, grants
+from p2pledger.market.features.cap_table import classes, grants, leavers, records
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
@@ -33,7 +33,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_SERIAL: Final = 10**15
 """Of an imported label. The ledger's own labels count on from the highest."""
-_PRICE: Final = re.compile(r"([0-9]+(\.[0-9]{1,10})? [A-Z]{3})?")
 
 
 def apply_event(journal: Journal, event: Event, *, is_unissued: bool = False) -> Event:
@@ -45,6 +44,7 @@ def apply_event(journal: Journal, event: Event, *, is_unissued: bool = False) ->
             apply_certificates(journal, event, is_unissued=is_unissued)
         case events.Split():
             classes.apply_split(journal, event)
+            records.follow_split(journal.books, event)
         case events.GrantSplit():
             grants.apply_grant_split(journal, event)
         case operations.SetShareClass():
@@ -59,6 +59,14 @@ def apply_event(journal: Journal, event: Event, *, is_unissued: bool = False) ->
             grants.apply_exercise(journal, event)
         case operations.CancelOptions():
             grants.apply_cancellation(journal, event)
+        case operations.RecordLeaver():
+            leavers.apply_leaver(journal, event)
+        case operations.AddRecord():
+            return records.apply_record(journal, event)
+        case operations.VestRecord():
+            records.apply_vesting(journal, event)
+        case operations.EndRecord():
+            records.apply_ending(journal, event)
         case _:
             assert_never(event)
     return event
@@ -71,10 +79,12 @@ def _require_importable(journal: Journal, event: Event) -> None:
             require_account(books, each.holder)
             if serial_of(each.label) >= MAX_SERIAL:
                 raise Refused(Reason.BAD_HISTORY, "the number in a label is too large")
-        if not all(_PRICE.fullmatch(each.price) for each in event.issued) or not _PRICE.fullmatch(event.price):
+        if not all(map(records.MONEY.fullmatch, (event.price, *(each.price for each in event.issued)))):
             raise Refused(Reason.BAD_HISTORY, "a price is no amount and currency")
     elif isinstance(event, operations.GrantOptions):
         grants.require_new_grant(journal, event)
+    elif isinstance(event, operations.AddRecord):
+        require_account(books, event.holder)
     elif isinstance(event, operations.SetShareClass) and class_of(books, event.asset) is None:
         if circulating(books, event.asset):
             raise Refused(Reason.BAD_HISTORY, f"{asset_text(event.asset)} has holders already")
@@ -114,6 +124,8 @@ class ImportHistoryRule:
                 event = decode_event(entry.event)
             except PeerFault:
                 raise Refused(Reason.BAD_HISTORY, "an event is malformed") from None
+            if event.needed_rules() > place.rules_version:
+                raise Refused(Reason.BAD_HISTORY, "an event is malformed")
             _require_importable(journal, event)
             if isinstance(event, operations.SetShareClass):
                 permissions.require(books, place, operation.company, event.code, asset=event.asset)

@@ -1,7 +1,7 @@
 """The views of cap tables, and their entries in tasks and statements.
 
-In a closed network the terms and totals of classes and pools are public, like supply. A stake, certificate or grant is
-shown to those who may read that holding, and the journal to those who may read all holdings of every class.
+In a closed network the terms and totals of classes and pools are public, like supply. A stake, certificate, grant or
+record is shown to those who may read that holding, and the journal to those who may read all holdings of every class.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from itertools import islice
+from math import ceil
 from typing import Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
@@ -29,6 +30,7 @@ from p2pledger.market.conditions.instruments import split_factor
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.reorganisations import converting_among
 from p2pledger.market.feature import MovementCauses
+from p2pledger.market.features.cap_table import records
 from p2pledger.market.features.cap_table.classes import PoolRow, dilution_of, pools_of
 from p2pledger.market.features.cap_table.grants import (
     GrantOfHolder,
@@ -49,7 +51,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses import cap_table as lines
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import exact_text
-from p2pledger.primitives.text.dates import DAY_MS
+from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.prices import price_text
 
 RowT = TypeVar("RowT", bound=PartRow)
@@ -61,6 +63,8 @@ _PAGE_WEIGHT: Final = 2_000
 _MAX_SCANNED: Final = 20_000
 """The rows of one page, of which a closed network may hide most."""
 _GRANTS_PAGE: Final = 100
+_RECORDS_PAGE: Final = 32
+"""The details of each can have 12,000 bytes."""
 _JOURNAL_PAGE: Final = 250
 _JOURNAL_BYTES: Final = 200_000
 _MAX_TASKS: Final = 100
@@ -68,7 +72,8 @@ _WARNING_DAYS: Final = 90
 
 
 def _text(read: Reading, asset: bytes, units: int) -> str:
-    return exact_text(Fraction(units, 10 ** read.decimals(asset)))
+    """A warrant on a future class has no asset, and whole shares."""
+    return exact_text(Fraction(units, 10 ** read.decimals(asset) if asset else 1))
 
 
 def _company(read: Reading, company: bytes) -> CompanyRow:
@@ -268,21 +273,73 @@ def grant_vesting(read: Reading, fields: Fields) -> lines.Vesting:
             instalments.append(
                 lines.InstalmentLine(each.day, *(_text(read, terms.asset, n) for n in (quantity, total)))
             )
-    awaits = tuple(
+    accelerated = _text(read, terms.asset, row.accelerated)
+    return lines.Vesting(_grant_line(read, row, day), day, accelerated, tuple(instalments), awaited(row))
+
+
+def awaited(row: GrantRow) -> tuple[str, ...]:
+    """Return the vesting start and the events that have not been recorded."""
+    return tuple(
         each.name
-        for each in terms.conditions
-        if (each.trigger is Trigger.START and not terms.start_day)
+        for each in row.terms.conditions
+        if (each.trigger is Trigger.START and not row.terms.start_day)
         or (each.trigger is Trigger.EVENT and each.name not in dict(row.events))
     )
-    accelerated = _text(read, terms.asset, row.accelerated)
-    return lines.Vesting(_grant_line(read, row, day), day, accelerated, tuple(instalments), awaits)
+
+
+def _record_line(read: Reading, row: records.RecordRow, day: int) -> lines.RecordLine:
+    terms, grant = row.terms, records.as_grant(read.books, row)
+    quantity, vested = (
+        _text(read, terms.asset, each) if terms.quantity else ""
+        for each in (grant.quantity, records.vested(read.books, row, day))
+    )
+    days = [each.day for each in grant.instalments()] if terms.conditions else []
+    price, _, currency = terms.exercise_price.partition(" ")
+    if price:  # As for options, a split rounds it up.
+        scaled = ceil(Fraction(price) / records.splits_since(read.books, row) * 10**10)
+        price = f"{exact_text(Fraction(scaled, 10**10))} {currency}"
+    return lines.RecordLine(
+        terms.label,
+        terms.kind.name.lower(),
+        terms.holder,
+        terms.asset,
+        row.day,
+        quantity,
+        vested,
+        row.stop_day or max(days, default=0),
+        row.stop_day > 0,
+        awaited(grant),
+        terms.paid,
+        price,
+        terms.expiry_day,
+        terms.terms,
+        terms.details,
+    )
+
+
+def cap_table_records(read: Reading, fields: Fields) -> lines.Records:
+    """A page of a company's SAFEs, notes, warrants and vesting shares, as of a day; by default today."""
+    company, day, after = fields.binary("company", 32), _day(read, fields), optional(fields, "after", 32)
+    reads_all, kind = _may_read_journal(read, company, _settled_company(read, company)), records.RecordRow
+    rows = read.books.rows(kind, kind.prefix(company[:16]), kind.key(after) if after else None)
+    found, pager = [], Pager(read, 18, _MAX_SCANNED)
+    for key, row in pager.rows((key[1:33], row) for key, row in rows):
+        if not row.has_expired(day) and (reads_all or read.scope.may_read(row.terms.holder, row.terms.asset or None)):
+            found.append(_record_line(read, row, day))
+            if len(found) == _RECORDS_PAGE:
+                return lines.Records(day, tuple(found), key)
+    return lines.Records(day, tuple(found), pager.next)
+
+
+def _may_read_journal(read: Reading, company: bytes, row: CompanyRow) -> bool:
+    return bool(read.scope.may_read(company) or (row.classes and all(map(read.scope.may_read_asset, row.classes))))
 
 
 def cap_table_journal(read: Reading, fields: Fields) -> lines.JournalPage:
     """Consecutive entries of a company's journal, from a number on. The first has the number 1."""
     company, first = fields.binary("company", 32), max(1, fields.integer("first"))
     row, size = _company(read, company), 0
-    if not (read.scope.may_read(company) or (row.classes and all(map(read.scope.may_read_asset, row.classes)))):
+    if not _may_read_journal(read, company, row):
         raise read.scope.refusal(f"the journal of {read.called(company)}")
     found = list[lines.JournalLine]()
     for number in range(first, min(row.entries + 1, first + _JOURNAL_PAGE)):
@@ -328,6 +385,18 @@ def _journal_line(read: Reading, number: int, is_imported: bool, entry: EntryRow
         case operations.CancelOptions():
             kind, asset, subject, quantity = "option_cancellation", event.asset, event.grant, event.quantity
             note = event.reason
+        case operations.RecordLeaver():
+            kind, asset, subject = "leaver", event.asset, event.grant
+            note = f"exercisable until {day_text(event.last_day)}" if event.last_day else ""
+        case operations.AddRecord():
+            kind, asset, subject, quantity = "record", event.asset, event.label, event.quantity
+            note = f"{event.kind.name.lower().replace('_', ' ')} {event.paid}".strip()
+        case operations.VestRecord():
+            kind, asset, subject, quantity = "vesting", event.asset, event.label, event.accelerated
+            note = "stopped" if event.stop else event.condition
+        case operations.EndRecord():
+            kind, subject = "record_end", event.label
+            note = ": ".join(filter(None, (event.ending.name.lower(), " ".join(event.successors), event.reason)))
         case _:
             kind = "grant" if isinstance(event, operations.GrantOptions) else "option_exercise"
             asset, subject, quantity = event.asset, event.grant, event.quantity

@@ -1,10 +1,10 @@
 """Certificates kept from the journal and compared with holdings, and options kept from the operations."""
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from fractions import Fraction
-from math import ceil
+from math import ceil, inf
 
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
@@ -15,7 +15,13 @@ from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantOptions, RecordVesting
+from p2pledger.primitives.market.cap_table import (
+    CancelOptions,
+    ExerciseOptions,
+    GrantOptions,
+    RecordLeaver,
+    RecordVesting,
+)
 from p2pledger.primitives.market.cap_table_events import Certificates, GrantSplit, decode_event
 from p2pledger.primitives.names import AssetKind
 from tests.market.market_world import DAY_MS
@@ -117,6 +123,12 @@ class CapTables:
                 is_known &= not isinstance(act, ExerciseOptions)
             elif isinstance(act, RecordVesting):
                 grant.accelerated += act.accelerated
+            elif isinstance(act, RecordLeaver):  # The walk's windows are in days, and for any reason.
+                grant.left, terms = grant.vested(day), grant.terms
+                agreed = min([terms.expiry_day or inf, *(day + each.period for each in terms.windows)])
+                if 0 < act.last_day < agreed and not act.with_holder and grant.left > grant.exercised:
+                    yield "the company has shortened a leaver's window"
+                grant.terms = replace(terms, expiry_day=act.last_day or agreed)
             elif isinstance(act, CancelOptions):
                 is_free = act.with_holder or grant.has_expired(day)
                 kept = grant.exercised if is_free else grant.vested(day)

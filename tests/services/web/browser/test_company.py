@@ -102,7 +102,10 @@ def test_events_sql_and_iso_statements_name_the_business(web: Web, directory: Pa
         assert [(each.findtext(kind), float(each.findtext(amount) or 0)) for each in postings] == expected
 
 
-def test_the_pages_show_the_company_and_fit(report: Any, web: Web, driver: Chrome) -> None:
+def test_the_pages_show_the_company_and_fit(report: Any, web: Web, driver: Chrome, directory: Path) -> None:
+    warrant = ["--company=Lumen", "--label=W-1", "--kind=warrant", "--holder=Eve", "--quantity=4800", "--months=48"]
+    warrant += ["--exercise-price", "1.25 USD", "--terms", MARKUP, "--json", "--directory", str(directory)]
+    web.reach(json.loads(CliRunner().invoke(app, ["captable", "record", *warrant]).stdout)["height"])
     offerings = {each["registration"]: each for each in web.get(f"views/offerings?security={SHARE}")["lines"]}
     [vote] = web.get(f"views/votes?asset={SHARE}")["lines"]
     split = next(each for each in web.get(f"views/actions?asset={SHARE}")["lines"] if each["kind"] == "split")
@@ -111,7 +114,7 @@ def test_the_pages_show_the_company_and_fit(report: Any, web: Web, driver: Chrom
     sold = web.get(f"companies/Lumen?at={after(report, 'each sold a tenth')}")
     label = next(each for each in sold["stakes"] if each["name"] == "Eve")["certificates"][0]["label"]
     expected = {
-        "?company=Lumen": ["Titan 2,008,000 100.00 %"],
+        "?company=Lumen": ["Titan 2,008,000 100.00 %", "W-1 Warrant Eve", "4,800 0 1.25 USD", "Vests until"],
         f"?company=Lumen&day={sold['day']}": ["Ada 540,000 58.70 % 0 540,000 54.00 %", "48,000 24,000 20,000 4,000"],
         f"?company=Lumen&certificate={label}": ["Chain of title", "Ada 600,000 Issue", "Eve"],
         f"?company=Lumen&grant=ESOP-1&at={bidding}": ["Granted 96,000 Vested 48,000 Exercised 40,000"],

@@ -1,4 +1,4 @@
-// A company's cap table at a date, with its grants and its history; one certificate's chain; one grant's vesting.
+// A company's cap table at a date, with its grants, records and history; one certificate's chain; one grant's vesting.
 
 import { address, here } from "../address.js";
 import { get, part } from "../api.js";
@@ -31,8 +31,9 @@ async function capTable(company, day) {
     return { title: `${t("cap")} ${name}`, body: [head, block("", failure(error))] };
   }
   const whole = stakes.answer;
-  const [grants, history] = await Promise.all([
+  const [grants, records, history] = await Promise.all([
     section(t("cap.grants"), () => pages(`${path}/grants`, { day }), grantTable(company), { wide: true }),
+    section(t("cap.records"), () => pages(`${path}/records`, { day }), recordTable, { wide: true }),
     section(t("cap.history"), () => pages(`${path}/history`), historyTable(company), { wide: true }),
   ]);
   const total = (field) => whole.classes.reduce((sum, line) => sum + Number(line[field]), 0);
@@ -53,6 +54,7 @@ async function capTable(company, day) {
         block(t("cap.classes"), classTable(whole), { wide: true }),
         whole.pools.length > 0 && block(t("cap.pools"), poolTable(whole), { wide: true }),
         grants,
+        records,
         history),
     ],
   };
@@ -122,6 +124,31 @@ const grantTable = (company) => ({ rows, more }) =>
       quantity(t("cap.exercisable"), "exercisable"),
     ],
   }) : empty(t("cap.no_grants"));
+
+const money = (value) => value !== "" && amount(...value.split(" "));
+
+const recordTable = ({ rows, more }) =>
+  rows.length || more ? table({
+    caption: t("cap.records"),
+    rows,
+    more,
+    columns: [
+      { head: t("cap.record"), cell: (line) => [text(line.label), h("span", { class: "why" }, said("record_kind", line.kind))], by: (line) => line.label },
+      { head: t("holder"), cell: (line) => account(line, "holder"), by: (line) => line.holder_name ?? line.holder },
+      { head: t("day"), cell: (line) => h("time", {}, line.day), by: (line) => line.day },
+      { head: t("cap.paid"), cell: (line) => money(line.paid), number: true },
+      quantity(t("cap.shares"), "quantity"),
+      quantity(t("cap.vested"), "vested"),
+      { head: t("cap.price"), cell: (line) => money(line.exercise_price), number: true },
+      { head: t("terms"), cell: (line) => [
+        line.asset && asset(line.asset),
+        line.terms && text(line.terms),
+        line.last_vesting_day && (line.has_stopped ? t("cap.stopped_on", { day: line.last_vesting_day }) : t("cap.vests_until", { day: line.last_vesting_day })),
+        line.awaits.length > 0 && [t("cap.awaits"), " ", spaced(line.awaits.map(text))],
+        line.expiry_day && [t("board.expires"), " ", h("time", {}, line.expiry_day)],
+      ].filter(Boolean).map((each) => h("div", {}, each)) },
+    ],
+  }) : empty(t("cap.no_records"));
 
 const historyTable = (company) => ({ rows, more, answer }) =>
   answer.is_readable ? table({
