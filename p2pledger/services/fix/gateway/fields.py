@@ -28,6 +28,10 @@ _EXCHANGE_SYMBOL: Final = "8"
 _COUNT: Final = re.compile("No[A-Z]")
 """The name of a group. An empty one asks for nothing."""
 SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
+_DELIVER_TO, _SYMBOL, _SECURITY_ID, _ACCOUNT, _PARTIES = map(
+    int, (Tag.DeliverToCompID, Tag.Symbol, Tag.SecurityID, Tag.Account, Tag.NoPartyIDs)
+)
+"""Every order reads these, and a member of an enumeration takes long to look up."""
 _MAX_DECIMALS: Final = 32
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 
@@ -86,7 +90,7 @@ def require_supported(message: Message) -> None:
     """Refuse a field that the message's table lacks, and a value that is not among its field's choices."""
     if (table := TABLES[message.type]).is_open:
         return
-    if Tag.DeliverToCompID in message.header.values:
+    if _DELIVER_TO in message.header.values:
         raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.DeliverToCompID)} is not supported")
     _require_in(table, message)
 
@@ -151,14 +155,14 @@ def day(fields: Fields, tag: int) -> int:
 
 
 def symbol_of(fields: Fields) -> str:
-    if (symbol := fields.get(Tag.Symbol)) and symbol != NO_SYMBOL:
+    if (symbol := fields.get(_SYMBOL)) and symbol != NO_SYMBOL:
         return symbol
     return fields.get(Tag.SecurityID) if fields.get(Tag.SecurityIDSource) == _EXCHANGE_SYMBOL else ""
 
 
 def isin_of(fields: Fields) -> str:
     """The ledger cannot check an identifier of another kind, which might name another security than Symbol."""
-    if not (code := fields.get(Tag.SecurityID)) or (source := fields.get(Tag.SecurityIDSource)) == ISIN:
+    if not (code := fields.get(_SECURITY_ID)) or (source := fields.get(Tag.SecurityIDSource)) == ISIN:
         return code
     if source != _EXCHANGE_SYMBOL or code != symbol_of(fields):
         what = f"{named(Tag.SecurityID)} needs {named(Tag.SecurityIDSource)} = 4 (ISIN), or 8 if it is the symbol"
@@ -176,7 +180,7 @@ def party_in_role(fields: Fields, role: int) -> str:
 
 def account_of(fields: Fields) -> str:
     """Return Account, or else the party in the role of customer account, or ""."""
-    account, customer = fields.get(Tag.Account), party_in_role(fields, 24) if Tag.NoPartyIDs in fields.values else ""
+    account, customer = fields.get(_ACCOUNT), party_in_role(fields, 24) if _PARTIES in fields.values else ""
     if account and customer and account != customer:
         raise Refusal(Cause.ACCOUNT, f"{named(Tag.Account)} differs from the party with {named(Tag.PartyRole)} = 24")
     return account or customer

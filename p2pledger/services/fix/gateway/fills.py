@@ -1,4 +1,4 @@
-"""The parties, the dates and the market of a fill."""
+"""The fields of a fill: its amounts, its parties, its dates and its market."""
 
 from __future__ import annotations
 
@@ -12,12 +12,14 @@ import trio
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.responses.executions import Liquidity, trade_id
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.fix.codec import EncodedGroup
-from p2pledger.services.fix.gateway.executions import Book, Execution
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.gateway.executions import Book, Execution, amount_text, cached_price_text
 from p2pledger.services.fix.gateway.fields import wire_text
 from p2pledger.services.fix.gateway.market import Market
-from p2pledger.services.fix.message import Fields, format_timestamp
+from p2pledger.services.fix.message import Fields, Message, format_timestamp
 from p2pledger.services.fix.tags import Tag
 
 _EXECUTING_FIRM: Final = "1"
@@ -31,9 +33,26 @@ _PARTY: Final = Tag.PartyID, Tag.PartyIDSource, Tag.PartyRole
 _MAX_REPEATED: Final = 8
 _MAX_ID_LENGTH: Final = 64
 _REFRESH_S: Final = 60.0
-_LAST_MARKET, _TRADE_DATE, _SETTLEMENT_DATE, _PARTIES = map(
-    int, (Tag.LastMkt, Tag.TradeDate, Tag.SettlDate, Tag.NoPartyIDs)
+_LIQUIDITY: Final = {Liquidity.RESTING: "1", Liquidity.INCOMING: "2", Liquidity.AUCTION: "4"}
+_OF_THE_TRADE: Final = (
+    Tag.LastQty,
+    Tag.LastPx,
+    Tag.GrossTradeAmt,
+    Tag.LastLiquidityInd,
+    Tag.SecondaryExecID,
+    Tag.TrdMatchID,
 )
+_FIELDS: Final = tuple(map(int, (*_OF_THE_TRADE, Tag.LastMkt, Tag.TradeDate, Tag.SettlDate, Tag.NoPartyIDs)))
+
+
+def for_version(report: Message, session: str) -> Message:
+    """Remove from a report what FIX 4.4 lacks: TrdMatchID, and a value of LastLiquidityInd for auctions."""
+    values = report.values
+    if Tag.TrdMatchID in values and session.startswith(FIX44):
+        del values[Tag.TrdMatchID]
+        if values[Tag.LastLiquidityInd] == _LIQUIDITY[Liquidity.AUCTION]:
+            del values[Tag.LastLiquidityInd]
+    return report
 
 
 def parties_of(message: Fields) -> bytes:
@@ -68,8 +87,8 @@ class Fills:
     def __init__(self, market: Market) -> None:
         self._market = market
         self._calendars: dict[Book, CalendarRow] = {}
-        self._last: tuple[Book | None, int, dict[int, str]] = None, 0, {}
-        """The fills of one block in one book share these fields."""
+        self._last: tuple[Book | None, int, tuple[str, ...]] = None, 0, ()
+        """The fills of one block in one book share their market and their dates."""
 
     async def learn(self, executions: Iterable[Execution]) -> None:
         """Read the calendars that ``describe`` needs for these executions."""
@@ -90,15 +109,18 @@ class Fills:
             lines = await self._market.listed(book.venue, book.symbol, "")
             return await self._market.calendar(asset_id(book.security), lines[0].calendar if lines else "")
 
-    def describe(self, execution: Execution, repeated: bytes) -> dict[int, str | EncodedGroup]:
+    def describe(self, execution: Execution, repeated: bytes) -> Iterable[tuple[int, str | EncodedGroup]]:
         """Return the fields of a fill. It settles as it trades, so both dates are the book's local day."""
-        book, time_ms, market = execution.book, execution.block.time_ms, self._market
-        if self._last[0] is not book or self._last[1] != time_ms:
-            day = format_timestamp(self._calendars[book].day_of(time_ms) * DAY_MS)[:8]
-            self._last = (
-                book,
-                time_ms,
-                {_LAST_MARKET: market.code_of(book.venue), _TRADE_DATE: day, _SETTLEMENT_DATE: day},
-            )
-        names = market.name_of(execution.account), market.name_of(execution.counterparty)
-        return {**self._last[2], _PARTIES: _parties(*names, book.security, repeated)}
+        book, block, name_of = execution.book, execution.block, self._market.name_of
+        if self._last[0] is not book or self._last[1] != block.time_ms:
+            day = format_timestamp(self._calendars[book].day_of(block.time_ms) * DAY_MS)[:8]
+            self._last = book, block.time_ms, (self._market.code_of(book.venue), day, day)
+        trade = trade_id(block.height, execution.trade)
+        values: tuple[str | EncodedGroup, ...] = (
+            amount_text(execution.fill_quantity, book.unit_decimals),
+            cached_price_text(execution.fill_price, book.tick),
+            amount_text(execution.fill_value, book.money_decimals),
+            *(_LIQUIDITY[execution.liquidity], trade, trade, *self._last[2]),
+            _parties(name_of(execution.account), name_of(execution.counterparty), book.security, repeated),
+        )
+        return zip(_FIELDS, values, strict=True)

@@ -16,12 +16,12 @@ from typing import Final
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import isin_is_valid, object_id
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.executions import ExecutionKind, Liquidity, execution_id, trade_id
+from p2pledger.primitives.responses.executions import ExecutionKind, execution_id
 from p2pledger.services.fix.dictionary import FIX44, FIXT11
 from p2pledger.services.fix.gateway.config import ALL, Right
 from p2pledger.services.fix.gateway.executions import Execution, LiveExecutions, amount_text, cached_price_text
 from p2pledger.services.fix.gateway.fields import ISIN, NO_SYMBOL, wire_text
-from p2pledger.services.fix.gateway.fills import Fills, parties_in_44, parties_of
+from p2pledger.services.fix.gateway.fills import Fills, for_version, parties_in_44, parties_of
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.orders import GOOD_TILL_DATE, LIMIT, TIMES_IN_FORCE
 from p2pledger.services.fix.gateway.records import digest_of_request, packed, unpacked
@@ -52,7 +52,7 @@ _EXEC_TYPES: Final = {
     ExecutionKind.CANCELLED: CANCELED,
     ExecutionKind.EXPIRED: EXPIRED,
 }
-_LIQUIDITY: Final = {Liquidity.RESTING: "1", Liquidity.INCOMING: "2", Liquidity.AUCTION: "4"}
+_CL_ORD_ID, _SECONDARY_ORDER_ID = Tag.ClOrdID.value, Tag.SecondaryOrderID.value
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
 _NO_MESSAGE: Final = b"lost"
@@ -114,9 +114,9 @@ class Follower:
         is_own = order is not None
         order = order or self._foreign(execution)
         terms = before = unpacked(order.terms)
-        more = _details(execution)
+        more: dict[int, Value] = {_SECONDARY_ORDER_ID: execution.order.hex()}
         if request is not None and kind != NEW and request.kind != ON_DISCONNECT:
-            more |= {Tag.ClOrdID: request.identifier, Tag.OrigClOrdID: before[Tag.ClOrdID]}
+            more |= {_CL_ORD_ID: request.identifier, Tag.OrigClOrdID: before[_CL_ORD_ID]}
         if request is not None and kind == CANCELED and request.is_reduced_to_fills:
             kind = REPLACED
         if request is not None and kind in (NEW, REPLACED):
@@ -130,8 +130,8 @@ class Follower:
             if terms[Tag.Symbol] == NO_SYMBOL:
                 terms = Message("8", {**terms.values, Tag.Symbol: execution.book.symbol}, terms.header)
         elif request is not None:
-            if request.kind == Tag.ClOrdID:
-                terms = Message("8", {**terms.values, Tag.ClOrdID: more[Tag.ClOrdID]}, terms.header)
+            if request.kind == _CL_ORD_ID:
+                terms = Message.of("8", {**terms.values, _CL_ORD_ID: more[_CL_ORD_ID]}, terms.header.values)
         elif kind == REPLACED and is_own:
             kind, terms = RESTATED, _terms_on_ledger(execution)
             terms[Tag.ClOrdID], terms[Tag.Account], terms.header = (
@@ -163,7 +163,8 @@ class Follower:
             if request is None:
                 if self._records.in_state(order.session, State.HELD):
                     report[Tag.OrdStatus] = self._tenant.status_of(order)
-                self._tenant.send(order.session, _for_version(report, order.session))
+                own = Message("8", report, report.header) if self._copies and execution.trade else report
+                self._tenant.send(order.session, for_version(own, order.session))
             else:
                 if kind == CANCELED and request.is_routed:
                     routed(report, unpacked(request.message))
@@ -254,34 +255,7 @@ class Follower:
                     copy[Tag.NoPartyIDs] = parties_in_44(parties)
                 elif parties is not None:
                     copy.values[+Tag.NoPartyIDs] = parties
-                self._tenant.send(name, _for_version(copy, name))
-
-
-def _for_version(report: Message, session: str) -> Message:
-    """FIX 4.4 has no TrdMatchID in this message, and no value of LastLiquidityInd for auctions."""
-    if Tag.TrdMatchID not in report.values or not session.startswith(FIX44):
-        return report
-    plain = Message("8", report, report.header)
-    plain[Tag.TrdMatchID] = None
-    if plain.get(Tag.LastLiquidityInd) == _LIQUIDITY[Liquidity.AUCTION]:
-        plain[Tag.LastLiquidityInd] = None
-    return plain
-
-
-def _details(execution: Execution) -> dict[int, Value]:
-    height, book = execution.block.height, execution.book
-    details: dict[int, Value] = {Tag.SecondaryOrderID: execution.order.hex()}
-    if execution.trade:
-        trade = trade_id(height, execution.trade)
-        details |= {
-            Tag.LastQty: amount_text(execution.fill_quantity, book.unit_decimals),
-            Tag.LastPx: cached_price_text(execution.fill_price, book.tick),
-            Tag.GrossTradeAmt: amount_text(execution.fill_value, book.money_decimals),
-            Tag.LastLiquidityInd: _LIQUIDITY[execution.liquidity],
-            Tag.SecondaryExecID: trade,
-            Tag.TrdMatchID: trade,
-        }
-    return details
+                self._tenant.send(name, for_version(copy, name))
 
 
 def _advance(order: Order, execution: Execution, kind: str) -> None:

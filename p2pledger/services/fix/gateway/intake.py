@@ -161,20 +161,21 @@ class Intake(Application):
         """Check a new request, and link it to its order or trade."""
         if message.type == "D":
             terms = terms_of(message)
-            order = Order(request.number, request.tenant, request.session, NO_ORDER_ID, packed(terms))
+            order = Order(request.number, request.tenant, request.session, NO_ORDER_ID, b"")
             request.chain = order.number
             try:
-                check_order(message, config)
+                check_order(message)
                 terms[Tag.Account] = account_text(config, account_of(message))
-                order.terms, order.remaining = packed(terms), message[Tag.OrderQty]
+                order.remaining = message[Tag.OrderQty]
                 if Tag.NoPartyIDs in message.values:
                     order.parties = parties_of(message)
             finally:
+                order.terms = packed(terms)
                 self._records.save(order)
         elif message.type in ("F", "G"):
             order = self._order_of(request.session, message, Tag.OrigClOrdID)
             request.chain = order.number
-            check_change(message, unpacked(order.terms), config)
+            check_change(message, unpacked(order.terms))
             if order.has_ended:
                 raise Refusal(Cause.TOO_LATE, "the order has ended")
             cancels = (each for each in self._records.unanswered(order.number) if each.type == "F")

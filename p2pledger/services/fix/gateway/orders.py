@@ -9,7 +9,6 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, SelfTradePoli
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
-from p2pledger.services.fix.gateway.config import SessionConfig
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import (
     ISIN,
@@ -24,7 +23,7 @@ from p2pledger.services.fix.gateway.fields import (
     symbol_of,
     units,
 )
-from p2pledger.services.fix.gateway.market import Market, account_text
+from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
 
@@ -46,7 +45,7 @@ PRICE_TYPES: Final = {1: "2", 100: "1"}
 """By ``quoted_per``: per unit, or a percentage."""
 
 
-def check_order(message: Message, session: SessionConfig) -> None:
+def check_order(message: Message) -> None:
     """Refuse a D or a G for any fault that shows without the ledger."""
     require_supported(message)
     require_positive(message, Tag.OrderQty, Cause.QUANTITY)
@@ -54,26 +53,28 @@ def check_order(message: Message, session: SessionConfig) -> None:
         raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} sets no limit: give {named(Tag.Price)}")
     _time_in_force(message)
     isin_of(message)
-    if message.type == "D":
-        account_text(session, account_of(message))
 
 
-def check_change(message: Message, terms: Fields, session: SessionConfig) -> None:
+def check_change(message: Message, terms: Fields) -> None:
     """Refuse an F or a G that does not describe the order with these terms."""
     if message.type == "F":
         require_supported(message)
     else:
-        check_order(message, session)
+        check_order(message)
     given = {
         Tag.Side: message[Tag.Side],
         Tag.Symbol: symbol_of(message),
         Tag.SecurityID: isin_of(message),
         Tag.Account: account_of(message),
     }
-    if terms.get(Tag.SecurityIDSource) != ISIN:
-        del given[Tag.SecurityID]
     for tag, text in given.items():
-        if text and (known := symbol_of(terms) if tag == Tag.Symbol else terms.get(tag)) not in ("", text):
+        if not text or (known := terms.get(tag)) in ("", text):
+            continue
+        if tag == Tag.Symbol:
+            known = symbol_of(terms)
+        elif tag == Tag.SecurityID and terms.get(Tag.SecurityIDSource) != ISIN:
+            continue
+        if known not in ("", text):
             raise Refusal(Cause.MISMATCH, f"{named(tag)} of the order is {known}")
 
 
@@ -126,7 +127,7 @@ async def trading_order(
     if message.get(Tag.PriceType) not in ("", PRICE_TYPES.get(book.quoted_per)):
         what = f"{named(Tag.PriceType)} is not supported: the book quotes a price for {book.quoted_per} units"
         raise Refusal(Cause.UNSUPPORTED, what)
-    if Tag.TradeDate in message.values or Tag.SettlDate in message.values:
+    if not message.values.keys().isdisjoint(_DATES):
         expires_ms = await _end_of_dates_ms(market, message, book, now_ms)
     else:
         expires_ms = await _expiry_ms(market, message, book) if message.get(Tag.TimeInForce) == GOOD_TILL_DATE else 0

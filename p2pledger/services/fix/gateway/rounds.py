@@ -247,7 +247,7 @@ class Rounds:
             if request.type == "G" and Decimal(order.filled) >= message.decimal(Tag.OrderQty):
                 request.is_reduced_to_fills = True
         if request.ends_order:
-            request.account = before.account if before else self._records.request(order.number).account
+            request.account = before.account if before else order.account or self._records.request(order.number).account
             return CancelTradingOrder(market.party if market.is_venue else request.account, request.target)
         if request.number < self._tenant.abandoned_before.get(self._session, 0):
             raise Refusal(Cause.STALE, "the connection ended before the order reached the ledger")
