@@ -52,7 +52,7 @@ DELETED_WHEN_FINISHED = {
     "ballots": "VoteRecord Proxy VotesFor PendingVote",
     "offerings": "Participant BidLevel QueueEntry OfferingOf LeadAsset Allotting Electing",
     "payments": "Waiting",
-    "orders": "OrderOver Seizing Restated DeferredOrder NativeFreeze",
+    "orders": "OrderOver Seizing Restated DeferredOrder LateSeizures NativeFreeze",
     "netting": "Short Gives Brings Guarantee GuaranteeSum",
     "contracts": "Pledged MarginRow",
     "corporate actions": "RecordDay OpenAction Entitled Closure Converting Involved Followed Election Postponed"

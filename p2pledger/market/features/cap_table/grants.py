@@ -21,9 +21,11 @@ from p2pledger.engine.ledger.rule import (
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import (
+    EntryRow,
     GrantOfClass,
     Journal,
     certify,
+    entry_key,
     make_room,
     put_class,
     reconcile,
@@ -39,6 +41,7 @@ from p2pledger.market.features.cap_table.classes import PoolRow, journal_for, po
 from p2pledger.market.features.corporate_actions.event_order import elections_end_ms
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
+from p2pledger.market.holdings.backlog import MIN_PAUSE_MS, pauses_since
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -254,6 +257,14 @@ def extend(journal: Journal, row: GrantRow) -> GrantRow:
     return row
 
 
+def _expired_in_outage(journal: Journal, place: BlockContext, row: GrantRow) -> bool:
+    """The task of a grant that had expired before its import is late too, without any outage."""
+    imported = journal.books.row(EntryRow, entry_key(row.company, journal.row.imported))
+    is_older = imported is not None and row.expiry_ms <= imported.time_ms
+    was_down = bool(pauses_since(journal.books, place, row.expiry_ms, MIN_PAUSE_MS))
+    return place.has(Gate.EVENTS_IN_DATE_ORDER) and was_down and not is_older
+
+
 def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
     row = grant_of(books, reference)
     if row is not None and row.outstanding and 0 < row.expiry_ms <= place.time_ms:
@@ -263,7 +274,7 @@ def expire_options(books: Books, place: BlockContext, reference: bytes) -> int:
             extend(journal, row)
             return 1
         require_asset(books, row.terms.asset)
-        if journal.row.is_live and is_hit(books, row.expiry_ms):
+        if journal.row.is_live and (is_hit(books, row.expiry_ms) or _expired_in_outage(journal, place, row)):
             extend(journal, row)
         elif journal.row.is_live:
             cancel(journal, row, EXPIRED)
