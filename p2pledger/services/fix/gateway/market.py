@@ -39,6 +39,7 @@ _MAX_FOUND: Final = 20_000
 PATIENCE_S: Final = 10.0
 """For the answer to a request that changes nothing."""
 _RETRY_S: Final = 0.2
+_INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index")
 _T = TypeVar("_T")
 
 
@@ -145,7 +146,7 @@ class Market:
                 except (Refusal, Reject, StorageFailed):
                     raise
                 except P2PLedgerError as error:
-                    if not is_transient(error) or error.code in ("unknown_book", "not_entitled"):
+                    if not (is_transient(error) or error.code in _INDEX_AWAY):
                         raise Refusal(
                             Cause.INSTRUMENT if error.code == "unknown_book" else Cause.OTHER, error.what
                         ) from None

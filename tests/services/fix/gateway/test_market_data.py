@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
+from p2pledger.client.api.client import RequestFailed
 from p2pledger.cluster.readers import decision
 from p2pledger.services.fix.gateway import inquiries, market, market_data
 from p2pledger.services.fix.message import Message
@@ -125,6 +126,32 @@ async def test_a_request_that_cannot_be_served_is_refused_with_its_reason(site, 
         monkeypatch.setattr(inquiries, "MAX_WAITING_BYTES", 0)
         one.market_data("N", 0, depth=1)
         await one.expect("Y", "too many requests", MDReqRejReason="2")
+
+
+async def test_a_subscription_ends_without_its_trades_or_room_and_the_others_go_on(site, monkeypatch):
+    def no_index(*_):
+        raise RequestFailed("no index answers", code="cannot_connect")
+
+    async with site.gateway(viewers(site, "ONE", "TWO")), site.trader("ONE") as one, site.trader("TWO") as two:
+        screen = Screen()
+        for trader, types in (one, "01"), (two, "012"):
+            trader.market_data("M", 1, types)
+            screen.apply(await trader.expect("W"))
+        monkeypatch.setattr(Session, "room_for", lambda *_: 2)
+        bids = [{"by": "broker-1", "book": site.book, "side": "buy", "quantity": 2, "price": x} for x in "789"]
+        (await site.ledger.all_of([("enter_trading_order", each) for each in bids])).check()
+        await screen.follow(one, await site.levels())
+        assert [len(each.group(Tag.NoMDEntries)) for each in one.received] == [0, 2, 1]
+        one.market_data("N", 0)
+        await one.expect("Y", "MaxMessageSize (383)", MDReqRejReason=5)
+
+        monkeypatch.setattr(market_data, "history_of", no_index)
+        monkeypatch.setattr(market, "PATIENCE_S", 3)
+        await site.enter("broker-2", "sell", 1, "9")
+        await screen.follow(one, await site.levels())
+        while (last := await two.next()).type == "X":
+            pass
+        assert (last.type, "no index answers" in last[Tag.Text]) == ("Y", True)
 
 
 async def test_a_slow_client_gets_one_update_and_old_prices_are_never_resent(site, monkeypatch):

@@ -8,6 +8,7 @@ import trio
 
 from p2pledger.client.api.bulk import BulkCalls
 from p2pledger.services.fix.gateway import inquiries, mass_cancel
+from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.rounds import Rounds
 from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
@@ -112,6 +113,30 @@ async def test_a_mass_cancel_keeps_its_place_among_the_requests_and_acts_once(si
         one.mass_cancel("Q")
         await one.expect("r", "used before", MassCancelResponse=0)
     assert await site.references() == ["AFTER"]
+
+
+async def test_a_mass_cancel_that_a_restart_interrupts_counts_each_order_once(site, monkeypatch):
+    monkeypatch.setattr(mass_cancel, "PAGE", 2)
+    tenant, step, is_halfway = site.tenant(VENUE, session("ONE", ["broker-1"])), MassCancel.step, trio.Event()
+
+    async def one_step(*arguments):
+        await step(*arguments)
+        is_halfway.set()
+        await trio.sleep_forever()
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MassCancel, "step", one_step)
+        async with site.gateway(tenant), site.trader("ONE") as one:
+            for name in "ABCDE":
+                one.order(name, "buy", 1, "9")
+                await one.report(name, "0", "0", 0, 1)
+            one.mass_cancel("Q")
+            await is_halfway.wait()
+    async with site.gateway(tenant), site.trader("ONE", reset_on_logon=True) as one:
+        answers = [await one.next() for _ in range(6)]
+        assert [x.get(Tag.OrigClOrdID) for x in answers if x.get(Tag.ExecType) == "4"] == [*"ABCDE"]
+        assert [x[Tag.TotalAffectedOrders] for x in answers if x.type == "r"] == ["5"]
+        await one.expect_nothing_more()
 
 
 async def test_an_order_that_a_mass_cancel_cannot_end_gets_a_cancel_reject(site):
