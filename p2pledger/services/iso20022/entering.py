@@ -144,8 +144,15 @@ class Gateway:
                 identifier, is_new = await self._cancel(message, read_cancellation(envelope.document))
             else:
                 request = read_request(envelope.document)
-                instruct = await self._instruct(request)
-                account, identifier, is_new = instruct.by, instruct.id, await self._enter(message, request, instruct)
+                try:
+                    instruct = await self._instruct(request)
+                except Rejected:
+                    if not await self._has_sent(message, request, account):
+                        raise
+                    identifier, is_new = instruction_id(account, tx_id), False
+                else:
+                    account, identifier = instruct.by, instruct.id
+                    is_new = await self._enter(message, request, instruct)
         except Rejected as error:
             return Processed("queued", self.inbox.mark_failed(number, tx_id, account, error.code, str(error)))
         message = self.inbox.mark_entered(number, tx_id, account, identifier)
@@ -160,6 +167,15 @@ class Gateway:
     @property
     def _identifiers(self) -> Identifiers:
         return Identifiers(self.settings, self.names, self._leis)
+
+    async def _has_sent(self, message: Message, request: Request, account: bytes) -> bool:
+        """Whether these terms entered under other settings or another release. A rejection would deny that."""
+        identifier = instruction_id(account, request.tx_id)
+        origin = self.inbox.origin_of(identifier)
+        if origin is None or entered_request(self.inbox.body(origin.number)) != request:
+            return False
+        await self._signers([Cancel(identifier, account)], message.sender)  # A stranger learns nothing.
+        return await self._has_entered(identifier)
 
     async def _enter(self, message: Message, request: Request, instruct: Instruct) -> bool:
         """Whether it is new."""
@@ -258,8 +274,8 @@ class Gateway:
         calendar = self.settings.calendar
         if calendar is None:
             calendar = calendar_of(self.calendars, legs[0].asset[12:]).name
-        if request.times and (row := Books(self.calendars).row(CalendarRow, calendar_key(calendar))):
-            _require_local_dates(request, row)
+        if request.times:
+            _require_local_dates(request, Books(self.calendars).row(CalendarRow, calendar_key(calendar)))
         if request.gross_only and await self._is_netted(calendar):
             what = f"the ledger cannot follow SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
@@ -336,13 +352,15 @@ class Gateway:
         return False
 
 
-def _require_local_dates(request: Request, calendar: CalendarRow) -> None:
+def _require_local_dates(request: Request, calendar: CalendarRow | None) -> None:
     """A time in UTC hides its local date: midnight in Shanghai is 16:00 UTC on the day before.
 
-    Midnight in UTC is a common way to write a date alone, and any other offset gives the sender's own date.
+    00:00:00 and 23:59:59 in UTC are common ways to write a date alone. Any other offset gives the sender's own date.
     """
     for path, text, code in request.times:
-        if re.search(r"(Z|[+-]00:00)$", text) and not re.match(r"T00:00:00(\.0+)?[Z+-]", text[10:]):
+        if "T24" in text:
+            raise Rejected(f"{path} is {text}, which may mean that day or the next", hint="Give Dt", code=code)
+        if calendar and re.search(r"(Z|[+-]00:00)$", text) and text[11:19] not in ("00:00:00", "23:59:59"):
             if (local := calendar.day_of(time_of_text(f"{text[:19]}Z"))) != day_of_text(text[:10]):
                 what = f"{path} is {text}, which is {day_text(local)} in market {calendar.name}"
                 raise Rejected(what, hint="Give Dt, or the local time with its offset", code=code)

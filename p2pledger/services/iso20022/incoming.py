@@ -222,9 +222,6 @@ def read_request(document: Element) -> Request:
     debtor = "CshPties/Dbtr/" if request.pays else "CshPties/Cdtr/"
     if len({normalised(_text(root, *_CASH, under=each)) for each in ("QtyAndAcctDtls/", debtor)} - {""}) > 1:
         raise Rejected(f"QtyAndAcctDtls/CshAcct and {debtor}CshAcct differ", code="CASH")
-    for path, text, code in request.times:
-        if "T24" in text:
-            raise Rejected(f"{path} is {text}, which may mean that day or the next", hint="Give Dt", code=code)
     return request
 
 

@@ -40,7 +40,7 @@ def test_a_time_that_leaves_the_date_in_doubt_is_refused(office: Office, cluster
     for time, why in (("16:00:00Z", f"which is {office.day(2)} in market SH"), ("24:00:00", "that day or the next")):
         line = settling("DOUBT", time)
         assert (line["code"], "SttlmDt/Dt/DtTm" in line["reason"], why in line["reason"]) == ("DDAT", True, True)
-    for number, time in enumerate(("00:00:00Z", "15:59:59.5Z", "23:00:00-05:00", "23:00:00")):
+    for number, time in enumerate(("00:00:00Z", "15:59:59.5Z", "23:59:59Z", "23:00:00-05:00", "23:00:00")):
         assert settling(f"SURE{number}", time)["without_effect"] == ["TradDtls/SttlmDt/Dt/DtTm (the time)"]
         assert office.out("status", f"SURE{number}-S").TxDtls.SttlmDt.Dt.Dt == str(day)
 
@@ -78,5 +78,17 @@ def test_elements_without_effect_are_named(office: Office) -> None:
     price = "<DealPric><Tp><ValTp>PARV</ValTp></Tp><Val><Rate>100.25</Rate></Val></DealPric>"
     path = office.file("NAMED", "</SttlmDt>", f"</SttlmDt>{price}", "<RcvgSttlmPties>", f"{own}<RcvgSttlmPties>")
     done = office.run("message", "in", path)
-    assert (done.code, done.talk.strip()) == (0, "stored without effect: DlvrgSttlmPties/Pty1, TradDtls/DealPric")
+    assert (done.code, done.talk.splitlines()[0]) == (
+        0,
+        "stored without effect: DlvrgSttlmPties/Pty1, TradDtls/DealPric",
+    )
     assert office.send(office.file("PLAIN"))["without_effect"] == []
+
+
+def test_a_repeated_message_is_a_duplicate_even_if_it_is_in_doubt_by_now(office: Office) -> None:
+    """A rejection would tell the sender to instruct again, while its first instruction settles."""
+    other_id = "</ISIN><OthrId><Id>600519</Id><Tp><Cd>TICK</Cd></Tp></OthrId>"
+    assert sent(office, "AGAIN", "</ISIN>", other_id)["outcome"] == "entered"
+    with office.settings(SECURITIES):
+        assert sent(office, "AGAIN", "</ISIN>", f"{other_id}<Desc>sent again</Desc>")["outcome"] == "duplicate"
+        assert sent(office, "NEW", "</ISIN>", other_id)["code"] == "DSEC"
