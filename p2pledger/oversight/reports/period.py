@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import re
 import time
+from typing import Final
 
 from p2pledger.market.index.past import Past
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.days import calendar_of, close_of
 from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 __all__ = ["height_of", "period_of", "reading_at"]
+
+_NEAR_HEIGHTS: Final = 1_000_000
+"""A client may ask for the next block, or for one that a lagging index lacks."""
 
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
@@ -52,8 +57,9 @@ def height_of(past: Past, text: str, ahead_ms: int = 0) -> int:
 
 
 def read_height(digits: str, newest: int) -> int:
-    """Return a height. ValueError for one that the chain has not reached and that reads as a date, such as 20260302."""
-    if int(digits) > newest and (day := re.fullmatch(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])", digits)):
+    """Return a height. ValueError for one far beyond the chain that reads as a date, such as 20260302."""
+    day = re.fullmatch(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])", digits)
+    if day and int(digits) > newest + _NEAR_HEIGHTS:
         raise ValueError(f"there is no such height yet; write a date as {'-'.join(day.groups())}")
     return int(digits)
 
@@ -65,7 +71,12 @@ def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
         return False, past.index.height if is_end else 0
     try:
         if text.isdecimal():
-            return False, read_height(text, past.index.height) - before
+            newest = past.index.height
+            if is_end and len(text) == 8:  # Whether it is a height or a date, one that is still to come is an open end.
+                today = calendar_of(past.index.at(newest)).day_of(past.index.time_at(newest) or 0)
+                if text >= day_text(today).replace("-", ""):
+                    return False, int(text)
+            return False, read_height(text, newest) - before
         if ":" in text:
             return True, read_time(text) - before
         return True, close_of(calendar_of(past.index.at(past.index.height)), read_day(text) - before)

@@ -14,6 +14,7 @@ from decimal import Decimal
 from itertools import tee
 from typing import Any, Final
 
+from p2pledger.engine.ledger.tables import Asset
 from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.trades import Trade
 from p2pledger.oversight.reports.transaction_formats import (
@@ -29,7 +30,7 @@ from p2pledger.oversight.reports.transaction_formats import (
 )
 from p2pledger.oversight.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_text, isin_is_valid
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.csv_writer import original_text
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.saved_tables import Table
@@ -41,6 +42,8 @@ _ALWAYS_NEEDED: Final = frozenset({5, 6, 25, 29, 59, 65})
 _PERSONS: Final = (7, 12, 16, 21)
 """A natural person in one of these needs names and a date of birth in the next fields."""
 _CURRENCY_OF: Final = {38: 39, 51: 52}
+_PRICES: Final = (33, 51)
+"""They often have three decimals, so 99.125 is taken as it is written."""
 _EXCLUDE: Final = 0
 """Stands for the column ``exclude`` among the numbers of fields."""
 _OF_LEDGER: Final = {
@@ -71,7 +74,7 @@ class Supplement:
     @classmethod
     def read(cls, text: str, where: str) -> Supplement:
         """InvalidInput ``bad_table`` names the line and the column of a fault."""
-        table = Table(text, where, ("trade",), wrong=_WRONG, allows_empty=True, words=NO_PRICE, doubts_points=True)
+        table = Table(text, where, ("trade",), wrong=_WRONG, allows_empty=True, words=NO_PRICE)
         numbers: dict[str, int] = {}
         for name in table.header():
             found = re.fullmatch(r"[fF]?([1-9][0-9]?)([_ ].*)?", name)
@@ -86,7 +89,8 @@ class Supplement:
             numbers[name] = number
         rows: dict[str, dict[int, str]] = {}
         places, decimals = {}, [name for name, number in numbers.items() if number in DECIMALS]
-        for line in replace(table, columns=("trade", *numbers), decimals=decimals):
+        amounts = [name for name in decimals if numbers[name] not in _PRICES]
+        for line in replace(table, columns=("trade", *numbers), decimals=decimals, doubtful=amounts):
             key = original_text(line.cells["trade"])
             if key in rows:
                 raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} is there twice")
@@ -152,10 +156,12 @@ def completed_report(
     """
     trades, reported = tee(settled)
     spellings, misspelt = set(map(_resaved, supplement.rows)), dict[str, str]()
-    first_met: dict[str, object] = {}
+    first_met: dict[tuple[str, int], object] = {}
+    assets = {asset_text(asset) for asset, _ in read.books.rows(Asset)}
+    assets |= {name.partition("@")[0] for name in assets}
     for trade, line in zip(trades, transaction_report(read, reported, party=party, mics=mics), strict=True):
         # A party chooses the reference, and must not claim the row of a security by it.
-        own = [key for key in (trade.reference, line.f2_reference) if key and not isin_is_valid(key.partition("@")[0])]
+        own = [key for key in (trade.reference, line.f2_reference) if key and key not in assets]
         keys = "", line.f41_instrument, asset_text(trade.security), *own
         for key in keys:
             if key and key not in supplement.rows and _resaved(key) in spellings:
@@ -163,17 +169,20 @@ def completed_report(
         given = supplement.values_for(*keys)
         if given.get(_EXCLUDE) == "true":
             continue
-        if trade.reference in own and (row := supplement.rows.get(trade.reference, {}).keys() & {28, 30, 33, 35}):
-            # The deliveries of a basket share their time, but no amount.
-            identity = line.f2_reference if row != {28} else trade.id
-            if first_met.setdefault(trade.reference, identity) != identity:
-                why = f"several trades have the reference {trade.reference}, and the row gives field {max(row)} of one"
+        # Trades may share a reference, as a basket's deliveries do, and a value in which the ledger sees no difference.
+        amounts = {30: trade.quantity, 33: trade.price, 35: trade.value}
+        for number in (
+            supplement.rows.get(trade.reference, {}).keys() & {28, *amounts} if trade.reference in own else ()
+        ):
+            known = trade.trade_day, number != 28 and (trade.security, amounts[number])
+            if first_met.setdefault((trade.reference, number), known) != known:
+                why = f"several trades have the reference {trade.reference}, and the row gives field {number} of one"
                 raise supplement.fault(trade.reference, why, "Name each trade by its field 2")
         if line.f36_venue and 36 not in supplement.values_for(*own):
             given.pop(36, None)  # A default such as XOFF is not for trades of a venue whose MIC is known.
-        if _changes_currency(line, given) and 33 not in given:
+        if _changes_currency(trade, given) and 33 not in given:
             key = [key for key in keys if 34 in supplement.rows.get(key, {})][-1]
-            why = f"field 34 is {given[34]}, but {line.f2_reference} was paid in {line.f34_price_currency}"
+            why = f"field 34 is {given[34]}, but {line.f2_reference} was paid in {asset_text(trade.money)}"
             raise supplement.fault(key, why, "Give the price in that currency as field 33")
         yield _completed(trade, line, given, supplement)
     for key in supplement.unused:
@@ -181,8 +190,10 @@ def completed_report(
             raise supplement.fault(key, f"no trade has {key[:60]!r}, but one has {meant!r}", "Write it exactly")
 
 
-def _changes_currency(line: ReportedTrade, given: Mapping[int, str]) -> bool:
-    return 34 in given and line.f34_price_currency not in ("", given[34])
+def _changes_currency(trade: Trade, given: Mapping[int, str]) -> bool:
+    """Whether field 34 is not the payment's currency. A money such as USDC counts as the currency in its name."""
+    money = asset_text(trade.money).partition("@")[0].replace("CNH", "CNY")  # ISO 4217 has no offshore renminbi.
+    return bool(money) and given.get(34, money) not in money
 
 
 def _completed(trade: Trade, line: ReportedTrade, given: Mapping[int, str], supplement: Supplement) -> Any:
@@ -203,7 +214,7 @@ def _completed(trade: Trade, line: ReportedTrade, given: Mapping[int, str], supp
     elif debt:
         needed.add(35)
         if 35 not in given:
-            values[35] = None if _changes_currency(line, given) else valid_number(35, trade.value)
+            values[35] = None if _changes_currency(trade, given) else valid_number(35, trade.value)
     if is_listed(values[36]):
         needed -= set(range(42, 57))
     for number in (each for each in _PERSONS if is_person(given.get(each, ""))):

@@ -56,8 +56,8 @@ class Table:
     """A table in ``text``, of the file ``where``. Errors are an InvalidInput that says ``wrong`` and names the line.
 
     ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers, whose
-    cells may be empty with ``allows_empty``, or one of ``words``. With ``doubts_points``, 1.500 alone is ambiguous too
-    where semicolons separate the cells, as they do in countries that write 1,5.
+    cells may be empty with ``allows_empty``, or one of ``words``. In ``doubtful`` columns 1.500 alone is ambiguous
+    too where semicolons separate the cells, as they do in countries that write 1,5.
     """
 
     text: str
@@ -69,7 +69,7 @@ class Table:
     code: str = "bad_table"
     allows_empty: bool = False
     words: Sequence[str] = ()
-    doubts_points: bool = False
+    doubtful: Sequence[str] = ()
 
     def __iter__(self) -> Iterator[Line]:
         """The rows, one at a time. InvalidInput for the first that is none."""
@@ -133,10 +133,8 @@ class Table:
 
     def _point(self, header: int, separator: str, places: Mapping[str, int]) -> str:
         """The mark before the decimals of this file."""
-        doubts_points = self.doubts_points and separator == ";"
-        if not doubts_points and not re.search(
-            r'"[^",\n]*\d,\d|\.000' if separator == "," else r"\d,\d|\.000", self.text
-        ):
+        doubtful = self.doubtful if separator == ";" else ()
+        if not doubtful and not re.search(r'"[^",\n]*\d,\d|\.000' if separator == "," else r"\d,\d|\.000", self.text):
             return "."  # nothing that could be meant otherwise: most files are not read twice
         seen: dict[str, tuple[int, str]] = {}
         doubt: tuple[int, str] | None = None
@@ -146,14 +144,14 @@ class Table:
                 points = decimal_marks(cell, is_whole=name in self.wholes)
                 if len(points) == 1:
                     seen.setdefault(points[0], (number, cell))
-                elif points and re.search("[.,]" if doubts_points or name in self.wholes else ",", cell):
+                elif points and re.search("[.,]" if name in doubtful or name in self.wholes else ",", cell):
                     doubt = doubt or (number, cell)
         if len(seen) == 2:
             (line, cell), (other_line, other) = sorted(seen.values())
             why = f"{other} has a different decimal mark from {cell} in line {line}"
             raise self.fault(other_line, why, _POINT_OR_COMMA)
         if doubt is not None and not seen:
-            hint = "Write it without thousands, or with a fourth decimal" if doubts_points else _POINT_OR_COMMA
+            hint = "Write it without thousands, or with a fourth decimal" if doubtful else _POINT_OR_COMMA
             raise self.fault(doubt[0], f"{doubt[1]} is ambiguous: its separator may mark decimals or thousands", hint)
         return next(iter(seen), ".")
 

@@ -14,7 +14,7 @@ from p2pledger.oversight.reports.trades import Trade, trades
 from p2pledger.oversight.reports.transaction_report import transaction_report
 from p2pledger.oversight.reports.transaction_supplement import Supplement, completed_report
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_id
+from p2pledger.primitives.names import asset_id, isin_is_valid
 from tests.oversight.reports.conftest import BOND, LEI, SHARE, Market
 
 PERSON = "DE19650302ANNA#MEIER"
@@ -91,6 +91,7 @@ def test_a_point_that_may_separate_thousands_is_refused() -> None:
         Supplement.read("trade;f30\nB-1;1.500", "firm.csv")
     for text, quantity in ("trade;f30;f33\nB-1;1.500;99,5", "1500"), ("trade,f30\nB-1,1.500", "1.5"):
         assert Supplement.read(text, "firm.csv").rows["B-1"][30] == quantity
+    assert Supplement.read("trade;f33\nB-1;99.125", "firm.csv").rows["B-1"][33] == "99.125", "as a bond's price is"
 
 
 @pytest.mark.slow
@@ -164,7 +165,8 @@ def test_one_field_changes_what_others_need(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_a_row_reaches_only_the_trades_that_it_means(desk: Desk) -> None:
-    again, basket = replace(desk.trade, id=bytes(32)), replace(desk.trade, part=2)
+    again = replace(desk.trade, id=bytes(32), trade_day=desk.trade.trade_day + 1)
+    basket = replace(desk.trade, part=2, security=asset_id(SHARE))
     timed = "trade,f28\nB-1,2026-03-02T10:15:00Z"
     assert (
         len(desk.completed(timed, desk.trade, basket) + desk.completed("trade,f29\nB-1,DEAL", desk.trade, again)) == 4
@@ -175,3 +177,39 @@ def test_a_row_reaches_only_the_trades_that_it_means(desk: Desk) -> None:
     with pytest.raises(InvalidInput, match="no trade has '123', but one has '00123'"):
         desk.completed("trade,exclude\n123,true", replace(desk.trade, reference="00123"))
     assert desk.completed(f"trade,exclude\n{SHARE[:12]},true", replace(desk.trade, reference=SHARE[:12]))
+
+
+@pytest.mark.slow
+def test_both_sides_of_a_matched_trade_share_their_row(desk: Desk) -> None:
+    onward = replace(desk.trade, id=bytes(32), seller=desk.trade.buyer, buyer="broker-3", quantity=Decimal(1))
+    lines = desk.completed("trade,f28,f33\nB-1,2026-03-02T10:15:00Z,99", desk.trade, onward)
+    assert [(each.f28_trading_time, each.f33_price) for each in lines] == [("2026-03-02T10:15:00Z", 99)] * 2
+    with pytest.raises(InvalidInput, match="gives field 30 of one"):
+        desk.completed("trade,f30\nB-1,7", desk.trade, onward)
+
+
+@pytest.mark.slow
+def test_a_reference_with_the_check_digit_of_an_isin_has_its_row(desk: Desk) -> None:
+    [reference] = filter(isin_is_valid, (f"TR202603020{digit}" for digit in range(10)))
+    assert desk.completed(f"trade,exclude\n{reference},true", replace(desk.trade, reference=reference)) == []
+
+
+@pytest.mark.slow
+def test_a_price_in_a_money_without_iso_code_is_not_relabelled(desk: Desk) -> None:
+    def completed(money: str, currency: str) -> list:
+        return desk.completed(f"trade,f34\n,{currency}", replace(desk.trade, money=asset_id(f"{money}@ICBC")))
+
+    for money, currency in (("GBX", "GBP"), ("USDC", "EUR")):
+        with pytest.raises(InvalidInput, match=f"was paid in {money}"):
+            completed(money, currency)
+    for money, currency in (("CNH", "CNY"), ("USDC", "USD")):
+        assert [(x.f33_price, x.f34_price_currency) for x in completed(money, currency)] == [
+            (desk.trade.price, currency)
+        ]
+
+
+@pytest.mark.slow
+def test_a_period_may_end_at_a_height_that_reads_as_a_date_to_come(market: Market) -> None:
+    asked = "report", "transactions", "--json"
+    assert market.run(*asked, "--to", "20991231").values["lines"] == market.run(*asked).values["lines"]
+    assert "write a date as 2020-03-02" in market.run(*asked, "--to", "20200302").talk
