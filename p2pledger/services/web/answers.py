@@ -81,9 +81,6 @@ class Answers:
     async def do(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Run a handler that does more than read, and return its response."""
         given, body, reader = parameters_of(request), await request.body(), _Reader(self, request, token)
-        if resource.method != "GET" and not resource.takes and body.strip() not in (b"", b"{}", b"null"):
-            hint = "Give its parameters in the query. A draft is changed only by POST /drafts"
-            raise InvalidInput("this request takes no body", hint=hint, code="malformed")
 
         def write(answer: Any, at: Look | FinalBlock) -> bytes:
             return _written(resource, answer, at, given, request)

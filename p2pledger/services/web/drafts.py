@@ -19,10 +19,12 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.views import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
-from p2pledger.primitives.schema.forms import OPTIONAL
+from p2pledger.primitives.schema.forms import OPTIONAL, form_of
 from p2pledger.primitives.text.parsers import parse_json, unique_names
+from p2pledger.primitives.text.saved_tables import folded
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
 from p2pledger.services.web.read_context import NO_KEY, Look
@@ -33,8 +35,8 @@ from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
 __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
-_DESCRIPTIVE: Final = frozenset({"$schema", "schema", "comment", "description", "note", "title"})
-"""Names in a JSON body that have no effect."""
+_FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures")
+"""A draft file has them, and a JSON body cannot."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
 
@@ -157,21 +159,18 @@ def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
     return Draft(body, asked, given.signatures, look.names, posted=given.posted)
 
 
-def _members(given: dict[str, Any], *names: str) -> list[Any]:
-    """Return these members of a JSON object. Another one, such as ``max_fee``, would be ignored, so it is refused."""
-    values = [given[name] for name in names]
-    for name in sorted(given.keys() - {*names, *_DESCRIPTIVE}):
-        hint = f"This object has {' and '.join(names)}, and may have a comment"
-        raise InvalidInput(f"there is no field {name[:80]!a}", hint=hint, code="unknown_field")
-    return values
+def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -> None:
+    """Refuse a name that sets one of the ``terms`` where it would be ignored. Other names only describe."""
+    for name in given:
+        if folded(name) in map(folded, terms):
+            raise InvalidInput(f"there is no field {name[:80]!a} here", hint=hint, code="unknown_field")
 
 
 async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
-        [lines] = _members(parse_json(errand.body, make_object=unique_names), "operations")
-        pairs = [_members(line, "operation", "fields") for line in lines]
-        found = [(name, dict(fields.items())) for name, fields in pairs]
+        given = parse_json(errand.body, make_object=unique_names)
+        found = [(line["operation"], dict(line["fields"].items())) for line in given["operations"]]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
             raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
@@ -182,7 +181,10 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
         ) from None
     if not errand.has_token:
         raise InvalidInput("only its signers may add a draft", hint=f"Send {_TOKEN}", code="not_entitled")
-    for _, fields in found:
+    _refuse_ignored(given, _FILE_TERMS, "Upload a draft file to set it")
+    for line, (name, fields) in zip(given["operations"], found, strict=True):
+        if beside := line.keys() - {"operation", "fields"}:
+            _refuse_ignored(beside, [one.name for one in form_of(operation_kind(name))], "Move it into fields")
         # The node would look a reference up with its operator's rights, and so tell of the trades of others.
         if INSTRUCTION in fields and not re.fullmatch("[0-9a-fA-F]{64}", named := str(fields[INSTRUCTION])):
             if not await errand.look(lambda look: look.scope.reads_all):
@@ -217,6 +219,8 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
 
 async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
     """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
+    if b'"operations"' in errand.body and id.hex().encode() not in errand.body:  # A copy of the draft is harmless.
+        raise InvalidInput("a submission cannot change its draft", hint="Add another by POST /drafts", code="malformed")
     return await delivered(errand, await errand.look(lambda look: _one(errand, look, id).draft.signed), seconds)
 
 

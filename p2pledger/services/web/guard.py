@@ -1,8 +1,8 @@
 """Checks the host, origin, prefix and size of every request.
 
 A third-party page must not read or submit through an operator's browser. ``Origin`` and ``Sec-Fetch-Site`` identify
-such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name. Only
-HTTP/1.0 may omit it, as the health checks of proxies do and browsers never do.
+such requests. Against DNS rebinding, ``Host`` must be an IP address or a configured name. Only HTTP/1.0 may omit it,
+as the health checks of proxies do and browsers never do.
 """
 
 from __future__ import annotations
@@ -153,7 +153,7 @@ class Guard:
         self._open += 1
         try:
             headers, peer = Headers(scope=scope), (scope.get("client") or ("",))[0]
-            self._judge(headers, peer)
+            self._judge(headers, peer, may_omit_host=scope.get("http_version") == "1.0")
             prefix = self._reach.prefix_of(headers, peer)
             # A slash in a name or reference, written as %2F, must not part the path.
             if "%" in (path := scope["raw_path"].decode("latin-1")):
@@ -172,8 +172,8 @@ class Guard:
         finally:
             self._open -= 1
 
-    def _judge(self, headers: Headers, peer: str) -> None:
-        for host in headers.getlist("host"):  # h11 has refused HTTP/1.1 without one.
+    def _judge(self, headers: Headers, peer: str, *, may_omit_host: bool) -> None:
+        for host in headers.getlist("host") or ([] if may_omit_host else [""]):
             if not self._is_host(host):
                 what = f"this server does not accept the host name {host[:80]!r}"
                 hint = f"Use its address, or start it with: p2pledger node web --name {_name_of(host)[:80] or 'NAME'}"

@@ -43,9 +43,9 @@ class Relay(Client):
 
 class Drafter(Ledger):
     def _note(self, note: str) -> None:
-        """Refuse a plain integer that the library reads in another unit with a warning: no sender reads our log."""
-        if re.search("was taken as .*, counted in (smallest units|milliseconds)", note):
-            hint = "Write an amount as 5000.00 or '500000 units', and a time as 2026-03-02T10:00:00Z"
+        """Refuse seconds or a date where the library reads milliseconds with a warning: no sender reads our log."""
+        if re.search(r"\d{8} was taken as .*, counted in milliseconds", note):
+            hint = "Write a time as 2026-03-02T10:00:00Z"
             raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")
 
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:

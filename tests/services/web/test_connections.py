@@ -111,6 +111,9 @@ async def test_a_connection_carries_requests_of_every_kind_in_order() -> None:
     [
         ("GET / HTTP/1.0", 200),
         ("GET / HTTP/1.1", 400),
+        ("GET / HTTP/1.2", 421),
+        ("GET / HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost:1\r\nX-Forwarded-Host: localhost:1", 403),
+        ("GET / HTTP/1.1\r\nHost: other.example\r\nX-Forwarded-Host: localhost", 421),
         ("GET / HTTP/1.0\r\nHost: other.example", 421),
         ("GET / HTTP/1.0\r\nOrigin: null", 403),
         ("GET / HTTP/1.0\r\nOrigin: http://localhost", 403),

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from p2pledger.oversight.reports.period import read_height
 from p2pledger.sync import Cluster
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
 
@@ -63,6 +64,7 @@ def test_a_parameter_may_repeat_its_value(web: Web) -> None:
         (body("transfer", TRANSFER).replace('"50"', '"50", "amount": "5000"'), "'amount' appears twice"),
         (body("transfer", TRANSFER)[:-1] + ', "operations": []}', "'operations' appears twice"),
         (body("transfer", TRANSFER)[:-1] + ', "fee_payer": "broker-2"}', "no field 'fee_payer'"),
+        (body("transfer", TRANSFER)[:-1] + ', "maxFee": 5}', "no field 'maxFee'"),
         (body("transfer", TRANSFER).replace('"fields"', '"amount": "5", "fields"'), "no field 'amount'"),
         (body("transfer", TRANSFER, currency="USD"), "no field 'currency'"),
         (body("transfer", TRANSFER, amount=-50), "amount"),
@@ -70,7 +72,6 @@ def test_a_parameter_may_repeat_its_value(web: Web) -> None:
         (body("transfer", TRANSFER, amount="50.001"), "amount"),
         (body("transfer", TRANSFER, amount=2**64), "amount"),
         (body("transfer", TRANSFER, amount=True), "amount"),
-        (body("instruct", INSTRUCT, tolerance=5), "5 was taken as 0.05"),
         (
             body("instruct", INSTRUCT, legs=json.dumps(LEGS).replace('"1"', '"1", "amount": "9"')),
             "'amount' appears twice",
@@ -89,13 +90,21 @@ def test_amounts_count_whole_units_and_comments_change_nothing(web: Web, token: 
 
     commented = body("transfer", TRANSFER, amount=50).replace('"operation', '"comment": "rent", "operation')
     assert fields(commented)["amount"] == "50.00"
-    for written in ("5.00", "500 units"):
+    tagged = body("transfer", TRANSFER).replace('"operation', '"request_id": 7, "operation')
+    assert fields(tagged)["amount"] == "50.00"
+    for written in ("5.00", "500 units", 500, "500"):  # Every release counts smallest units in a plain tolerance.
         assert fields(body("instruct", INSTRUCT, tolerance=written))["tolerance"] == "5.00"
     assert fields(body("place_offer", OFFER, expires_ms=1_900_000_000_000))["expires_ms"] == "2030-03-17T17:46:40Z"
 
 
 def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str, str]) -> None:
-    path = f"drafts/{web.post('drafts', body('transfer', TRANSFER).encode(), **token)['id']}/submission"
+    draft = web.post("drafts", body("transfer", TRANSFER).encode(), **token)
+    path = f"drafts/{draft['id']}/submission"
     amended = body("transfer", TRANSFER, amount="5").encode()
-    assert web.post(path, amended, status=400)["detail"] == "this request takes no body"
-    assert web.post(path, b"{}", status=400)["code"] == "unsigned"
+    assert web.post(path, amended, status=400)["detail"] == "a submission cannot change its draft"
+    for harmless in (b"{}", b"{ }", b'""', b'{"comment": "rent"}', json.dumps(draft).encode()):
+        assert web.post(path, harmless, status=400)["code"] == "unsigned"
+
+
+def test_a_long_chain_may_be_asked_for_its_next_height() -> None:
+    assert read_height("20260302", newest=20_260_301) == 20_260_302
