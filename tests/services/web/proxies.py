@@ -105,9 +105,8 @@ def proxied(program: str, configuration: str, server: str, folder: Path) -> Iter
         own = f"listen 127.0.0.1:{port}" if program == "nginx" else f"bind fd@{number}"
         text, count = re.subn(r"\b(listen |bind :)(443|80)\b", own, text)
         assert count == 1
-        (path := folder / "proxy.conf").write_text(
-            _NGINX % text if program == "nginx" else f"global\n maxconn 64\n{text}"
-        )
+        limits = f"global\n maxconn {64 + number // 2}\n"  # HAProxy takes descriptors up to about twice this.
+        (path := folder / "proxy.conf").write_text(_NGINX % text if program == "nginx" else limits + text)
         options = ["-p", folder, "-e", "stderr", "-c", path] if program == "nginx" else ["-db", "-f", path]
         environment = {"LD_LIBRARY_PATH": libraries, "NGINX": f"{number};"}
         process = subprocess.Popen([found, *options], pass_fds=[number], env=environment, cwd=folder)
