@@ -111,6 +111,12 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
 
 @pytest.mark.slow
 def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
+    def institutions(items):
+        """An institution is known by its legal name, and the broker was onboarded beforehand."""
+        alice, bob, carol = items["stakeholders"]
+        alice["stakeholder_type"] = carol["stakeholder_type"] = "INSTITUTION"
+        bob["name"] = {"legal_name": "broker-1"}
+
     package = lantern(tmp_path / "lantern")
     with sync.Cluster(1, seed=7) as cluster:
         enter = partial(ocf.import_package_sync, package, cluster.directory, money=[CASH])
@@ -122,20 +128,27 @@ def test_a_namesake_gets_no_shares_unless_confirmed(tmp_path):
             ("name_taken", "carol"),
         ]
         assert enter(company="Second", parties={"alice": "Another Founder"}, same_parties=True).is_complete
+        funds = lantern(tmp_path / "funds", change=institutions)
+        report = ocf.import_package_sync(funds, cluster.directory, company="Third", money=[CASH], dry_run=True)
+        assert "gets the securities of: Founder One, Investor Three, broker-1" in str(report.warnings)
         holders = [{each.holder for each in cluster.ledger().cap_table(name).stakes} for name in (COMPANY, "Second")]
         assert holders[0] ^ holders[1] == {"Founder One", "Another Founder"}
 
 
 @pytest.mark.slow
-def test_an_import_that_began_without_records_continues_without_them(tmp_path, monkeypatch):
+@pytest.mark.parametrize("more", [[], [transaction("WARRANT_CANCELLATION", "2024-08-01", "W-1")]])
+def test_an_import_that_began_without_records_continues_without_them(tmp_path, monkeypatch, more):
+    """Its parties have the accounts of an earlier release. The cancellation is flawed, and was left out."""
+
     def crash(stage, done, total):
         if done:
             raise Crash
 
-    package = lantern(tmp_path / "lantern", *MANY, grant("2020-02-01", "E-0", "bob", 1, **WINDOWS))
+    package = lantern(tmp_path / "lantern", *MANY, *more, grant("2020-02-01", "E-0", "bob", 1, **WINDOWS))
     with sync.Cluster(1, seed=7) as cluster:
         with monkeypatch.context() as patch, pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
             patch.setattr(importer, "NEWEST_RULES", 5)
+            patch.setattr(importer._Standing, "salt", importer.Standing.salt)
             ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
         report = ocf.import_package_sync(package, cluster.directory, money=[CASH])
         assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)

@@ -363,7 +363,7 @@ def import_package(
         bool, typer.Option("--same-parties", help="Confirm that existing parties are the stakeholders of their names.")
     ] = False,
     ignore_field: Annotated[
-        list[str] | None, typer.Option(metavar="FIELD", help="An unknown field that only describes; may be repeated.")
+        list[str] | None, typer.Option(metavar="FIELD", help="A refused field to import without; may be repeated.")
     ] = None,
     *,
     sending: PlainSending,

@@ -198,11 +198,8 @@ _MATTERS: Final = re.compile(
 _NUMBER_OR_CODE: Final = re.compile(r"[-+$€£¥]?[0-9][-0-9.,:/ TZ%+]*([A-Z]{3})?|[A-Z_]{3,}")
 
 
-def check_fields(package: Package, ignored: Collection[str] = ()) -> None:
-    """After a translation, note each field that is malformed, refused, unknown or unused.
-
-    ``ignored`` are unknown fields that the user has declared descriptive.
-    """
+def check_fields(package: Package) -> None:
+    """After a translation, note each field that is malformed, refused, unknown or unused."""
     objects = [package.issuer, *(item for items in package.items.values() for item in items)]
     identifiers = {each for item in objects for each in (item.id, *item.raw_texts("security_id"))}
     is_sound = not package.errors
@@ -213,13 +210,10 @@ def check_fields(package: Package, ignored: Collection[str] = ()) -> None:
         is_translated = not item.has_failed and (is_sound or item.has("date"))
         for part, name, field in _walk(package, item, item.type):
             if field is None:
-                if name in ignored or not _may_matter(name, part.values[name], identifiers):
-                    package.warnings.add(
-                        f"the standard has no field {name[:40]} in {item.type}, so it is ignored", item.id
-                    )
-                else:
+                package.warnings.add(f"the standard has no field {name[:40]} in {item.type}, so it is ignored", item.id)
+                if _may_matter(name, part.values[name], identifiers):
                     what = f"the unknown field {name[:40]} could change an amount, a date or an owner"
-                    package.refuse(item.error(what, hint=f"If it only describes, give --ignore-field {name[:40]}"))
+                    package.refuse_unless_ignored(item, name, what)
             elif field.use is Use.REFUSED or (field.use is Use.APPLIED and is_translated and not part.is_read(name)):
                 package.refuse(item.error(f"the ledger cannot apply {name} here"))
             elif field.use is Use.DESCRIPTIVE and not part.is_read(name) and item not in package.files:

@@ -91,8 +91,9 @@ async def import_package(
     The issuer and the stakeholders become parties under their legal names, or under ``company`` and the names that
     ``parties`` gives to their ids. New ones get keys in the directory. Each class becomes an asset in ``register``,
     under the ISIN that ``isins`` gives to its id, or a made-up one. ``money`` names the assets in which exercise prices
-    are paid. A party that exists already gets a stakeholder's securities only if ``parties`` names it, or with
-    ``same_parties``. ``ignored_fields`` are fields outside the standard that only describe.
+    are paid. An existing party is used if its key is there, or if ``parties`` names it. An individual whom the import
+    of another company has created may be a namesake, and needs ``parties`` or ``same_parties``. ``ignored_fields``
+    accepts the loss of fields that would otherwise be refused.
 
     Raises InvalidInput before anything is sent; if there are several errors, it has them all in ``errors``. After any
     other error, calling it again continues the import.
@@ -116,11 +117,11 @@ async def import_package(
 
                 try:
                     return await run(NEWEST_RULES)
-                except _OtherHistory as error:
+                except _CannotContinue as failure:
                     try:  # It may have begun before the network could keep records.
                         return await run(ImportHistory.rules_version)
-                    except InvalidInput:
-                        raise error from None
+                    except _CannotContinue:
+                        raise failure.error from None
         except (TimedOut, ConnectionLost) as error:
             error.hint = _AGAIN
             raise
@@ -139,8 +140,11 @@ def made_up_isin(company: str, share_class: str) -> str:
     return next(isin for digit in "0123456789" if isin_is_valid(isin := body + digit))
 
 
-class _OtherHistory(InvalidInput):
-    code = "bad_history"
+class _CannotContinue(Exception):
+    """The company has a history on the ledger, and the package as it was read does not continue it."""
+
+    def __init__(self, error: InvalidInput) -> None:
+        self.error = error
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,12 +162,12 @@ class _Choices:
 
 
 class _Standing(Standing):
-    """The account of a new party also follows from the company, so that a later run recognises it as its own."""
+    """The account of a new party also follows from the company, so that the import of another one recognises it."""
 
     company = ""
 
-    def salt(self, name: str) -> bytes:
-        return salt_of("stakeholder", self.company, super().salt(name))
+    def salt(self, name: str, company: str = "") -> bytes:
+        return salt_of("stakeholder", skeleton(company or self.company), super().salt(name))
 
 
 class _Run:
@@ -172,7 +176,7 @@ class _Run:
     ) -> None:
         self._package, self._market, self._staging, self._sender = package, market, staging, sender
         self._choices, self._progress, self._standing = choices, progress, _Standing(market, staging)
-        self._company, self._register = "", ""
+        self._company, self._register, self._has_begun = "", "", False
         self._names: dict[str, str] = {}
         self._assets: dict[str, bytes] = {}
         self._origins: list[Item] = []
@@ -213,7 +217,12 @@ class _Run:
                 package.refuse(InvalidInput(f"there is no money {asset_text(asset)}", code="unknown_asset"))
         with package.attempt():
             await self._stage(outline)
-        self._raise_problems("--company, --party, --register and --isin choose other names")
+        try:
+            self._raise_problems("--company, --party, --register and --isin choose other names")
+        except InvalidInput as error:
+            if self._has_begun:
+                raise _CannotContinue(error) from None
+            raise
 
     async def _stage(self, outline: Plan) -> None:
         """Check the parties and assets against the ledger, without writing."""
@@ -233,11 +242,12 @@ class _Run:
             what = f"there is no register {register}" if register else "the key of no register's keeper is here"
             raise InvalidInput(what, hint=f"Give --register {' or '.join(market.keepers)}", code="usage")
         self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
-        self._standing.company, taken = skeleton(self._company), {market.skeleton(self._company)}
-        # The digest of a finished import shows that its parties are the same.
+        self._standing.company, taken = self._company, {market.skeleton(self._company)}
         account = market.find_party(self._company)
-        table = await self._table(account) if account and market.keys_of(account) else None
-        is_confirmed = self._choices.same_parties or (table is not None and table.is_live)
+        self._has_begun = bool(account and market.keys_of(account) and await self._table(account))
+        is_confirmed = self._choices.same_parties or self._has_begun  # Its first run has checked the parties.
+        issuers = {each.issuer for each in market.assets.values()} & market.parties.keys()
+        others = sorted(market.parties[each].name for each in issuers - {account})
         for identifier in outline.holders:
             with package.attempt():
                 item = stakeholders[identifier]
@@ -252,7 +262,7 @@ class _Run:
                     self._names[identifier] = await self._party(item, name, option, identifier in parties)
                 taken.add(market.skeleton(name))
                 if not is_confirmed and identifier not in parties:
-                    self._require_no_namesake(item, name, option)
+                    self._check_namesake(item, self._names[identifier], option, others)
         for identifier, item in classes.items():
             with package.attempt():
                 isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
@@ -264,15 +274,18 @@ class _Run:
                 self._add("instruments", item, isin, self._register, name, self._company, decimals)
         await self._standing.check()
 
-    def _require_no_namesake(self, item: Item, name: str, option: str) -> None:
-        """A name identifies nobody. The party must be from an earlier run, or the account that an export names."""
+    def _check_namesake(self, item: Item, name: str, option: str, companies: Sequence[str]) -> None:
+        """Name an existing party. Refuse an individual whom the import of one of these companies has created."""
         market = self._market
-        if (account := market.find_party(name)) is None or account.hex() == item.id:
+        if (account := market.find_party(name)) is None or account.hex() == item.id:  # An export names accounts.
             return
-        salt, policies = self._standing.salt(name), [Policy.of(each.public_key) for each in market.keys_of(account)]
-        if not any(account == account_opened(by, salt, each.values()) for by in market.own for each in policies):
-            hint = f"Confirm it, or choose a new name, with {option}. --same-parties confirms all"
-            raise item.error(f"the ledger has a party {name}, who may be a namesake", hint=hint, code="name_taken")
+        self._package.warnings.add("an existing party, whose key is here, gets the securities of", name)
+        policies = [Policy.of(each.public_key).values() for each in market.keys_of(account)]
+        for company in companies if item.raw_texts("stakeholder_type") != ["INSTITUTION"] else ():
+            salt = self._standing.salt(name, company)
+            if any(account == account_opened(market.own[0], salt, each) for each in policies):
+                hint = f"Confirm it, or choose a new name, with {option}. --same-parties confirms all"
+                raise item.error(f"{name}, a stakeholder of {company}, may be a namesake", hint=hint, code="name_taken")
 
     async def _party(self, item: Item, name: str, option: str, is_chosen: bool) -> str:
         """Anybody can register a name, so a namesake gets shares only if its key is here or the user has chosen it."""
@@ -362,7 +375,8 @@ class _Run:
         digest = reduce(chained, plan.entries[: table.imported], b"")
         if digest != table.digest or (table.is_live and table.imported < plan.stated):
             hint = "A cap table is imported once. Give --company NAME to import this one as another company"
-            raise _OtherHistory(f"{self._company} has another history on the ledger", hint=hint)
+            what = f"{self._company} has another history on the ledger"
+            raise _CannotContinue(InvalidInput(what, hint=hint, code="bad_history"))
         return len(plan.entries) if table.is_live else table.imported
 
     async def _send(self, company: bytes, operation: Operation) -> None:

@@ -206,10 +206,16 @@ class Options:
             self._recorder.record(item, RecordLeaver(row.terms.asset, row.terms.grant, reason, last_day))
             self._expect_expiry(security)
 
-    def require_windows(self) -> None:
-        """Refuse the options of leavers that are still open, and for which the package has no last day."""
-        for security, item in self._without_window.items():
-            if (row := self._row(security)).outstanding and not self._recorder.issuances[security].has_failed:
+    def check_open_grants(self) -> None:
+        """Refuse the open grants whose first or last day of exercise the ledger would not know."""
+        for security in self.labels:
+            row, issuance = self._row(security), self._recorder.issuances[security]
+            if not row.outstanding or issuance.has_failed:
+                continue
+            if issuance.flag("early_exercisable") and row.exercisable(self._recorder.replay.day) < row.outstanding:
+                what = f"{row.terms.grant} is early_exercisable, but the ledger exercises only vested options"
+                self._package.refuse_unless_ignored(issuance, "early_exercisable", what)
+            if item := self._without_window.get(security):
                 what = f"the termination_exercise_windows of {row.terms.grant} have none for {item.text('new_status')}"
                 self._package.refuse(item.error(what, hint="Add that window, or a cancellation of the grant"))
 
@@ -233,6 +239,8 @@ class Options:
         is_cancellation = item.type.endswith("_CANCELLATION")
         if item.is_empty_text("balance_security_id"):
             self._package.warnings.add("an empty balance_security_id is read as none", item.id)
+        if item.type.endswith("_TRANSFER") and not results:
+            raise item.error("resulting_security_ids is missing")
         if security in self._expired:
             if balance or results:
                 raise not_adding_up(item, f"{row.terms.grant} has expired")

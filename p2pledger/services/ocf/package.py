@@ -13,7 +13,7 @@ import re
 import zipfile
 import zlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fractions import Fraction
@@ -204,6 +204,7 @@ class Package:
     """``items``: the objects of each kind of ``FILES``, and ``files`` the manifest and the files that hold them.
 
     ``omitted`` names what the ledger does not keep. ``errors`` are collected, so that one run reports them all.
+    ``ignored``: the fields that the user accepts to lose.
     """
 
     issuer: Item
@@ -212,9 +213,15 @@ class Package:
     warnings: Notes = field(default_factory=Notes)
     omitted: Notes = field(default_factory=Notes)
     errors: dict[str, InvalidInput] = field(default_factory=dict)
+    ignored: Collection[str] = ()
 
     def refuse(self, error: InvalidInput) -> None:
         self.errors.setdefault(str(error), error)
+
+    def refuse_unless_ignored(self, item: Item, name: str, what: str) -> None:
+        """Refuse a field that cannot be applied, and whose loss changes an amount, a date or an owner."""
+        if name not in self.ignored:
+            self.refuse(item.error(what, hint=f"To import without it, give --ignore-field {name[:40]}"))
 
     @contextmanager
     def attempt(self, *items: Item) -> Iterator[None]:

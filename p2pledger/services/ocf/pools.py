@@ -97,6 +97,9 @@ class Pools:
         identifier, plans = issuance.text("stock_plan_id", ""), self._recorder.plans
         if identifier and identifier not in plans:
             self._package.warnings.add(f"the plan {identifier} is missing, so no pool is charged for", issuance.id)
+            if plans:  # If it means one of these, the security would count twice in the fully diluted shares.
+                what = f"stock_plan_id names {identifier}, which the package does not have"
+                self._package.refuse_unless_ignored(issuance, "stock_plan_id", what)
         if plan := plans.get(identifier) or self._origins.get(predecessor):
             self._origins[issuance.text("security_id")] = plan
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from fractions import Fraction
+from math import ceil, floor
 from typing import Final
 
 from p2pledger.engine.ledger.rule import Refused
-from p2pledger.market.conditions.certificates import serial_of
+from p2pledger.market.conditions.certificates import class_of, serial_of
 from p2pledger.market.features.cap_table.history import MAX_SERIAL
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -21,7 +24,7 @@ from p2pledger.primitives.market.cap_table import (
     SetShareClass,
     VestRecord,
 )
-from p2pledger.primitives.market.cap_table_events import Event, decode_event, encode_event
+from p2pledger.primitives.market.cap_table_events import Event, NewCertificate, decode_event, encode_event
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.services.ocf.package import Item, Package
 from p2pledger.services.ocf.replay import Replay
@@ -29,6 +32,11 @@ from p2pledger.services.ocf.terms import NO_CURRENCY, Remark, clipped, money_of,
 from p2pledger.services.ocf.triggers import class_of_triggers
 
 _QUANTITIES: Final = ("quantity", "quantity_converted")
+_ROUNDINGS: Final[Mapping[str, Callable[[Fraction], int]]] = {
+    "FLOOR": floor,
+    "CEILING": ceil,
+    "NORMAL": lambda shares: floor(shares + Fraction(1, 2)),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +84,9 @@ class Recorder:
         self._created: set[str] = set()
         self._labels: dict[tuple[str, str], int] = {}
         self._own_labels: dict[str, str] = {}
+        self._mechanisms: dict[bytes, Item] = {}
+        self._limits: dict[str, tuple[Item, str]] = {}
+        """The newest conversion of each asset, and the object and field with the newest limit of each class."""
         self.holders: dict[str, None] = {}
         """The stakeholders that have had a security."""
 
@@ -133,11 +144,20 @@ class Recorder:
         except InvalidInput:
             self.package.warnings.add("a vesting event has no effect, by its security's terms or end", item.id)
 
-    def note_date(self, item: Item, successor: Item) -> None:
-        """Title passes with the transaction. A successor often keeps the date of its predecessor."""
-        if successor.day("date") != item.day("date"):
-            what = "a successor is dated differently, and takes the date of its transaction"
-            self.package.warnings.add(what, successor.id)
+    def note_date(self, item: Item, successor: Item, sources: Sequence[Item] = ()) -> None:
+        """Title passes with the transaction. A successor often keeps the date of one of its ``sources``.
+
+        Any other date is a second date for the same change of title, unless the holder and the class stay the same.
+        """
+        if (day := successor.day("date")) == item.day("date"):
+            return
+        self.package.warnings.add(
+            "a successor is dated differently, and takes the date of its transaction", successor.id
+        )
+        titles = {(each.type, self.holder(each), self.class_of(each)) for each in (successor, *sources) if sources}
+        if len(titles) > 1 and all(each.day("date") != day for each in sources):
+            what = f"its date is {successor.text('date')}, but {item.id} gives its shares on {item.text('date')}"
+            self.package.refuse_unless_ignored(successor, "date", what)
 
     def label(self, kind: str, text: str, limit: int = 40) -> str:
         """Return a label that nothing of this kind has yet."""
@@ -198,6 +218,7 @@ class Recorder:
 
     def authorised(self, item: Item, field: str, name: str) -> int:
         """The ledger's 0 is unlimited."""
+        self._limits[name] = item, field
         if (
             item.text(field) in ("UNLIMITED", "NOT APPLICABLE")
             or item.number(field) * 10 ** self.decimals[name] >= U64_MAX
@@ -209,9 +230,28 @@ class Recorder:
 
     def with_ratio(self, terms: SetShareClass, mechanism: Item) -> SetShareClass:
         mechanism.choice("type", {"RATIO_CONVERSION": True})
-        if mechanism.text("rounding_type", "FLOOR") != "FLOOR":
+        self._mechanisms[terms.asset] = mechanism
+        if mechanism.choice("rounding_type", _ROUNDINGS, "FLOOR") is not floor:
             self.package.omitted.add("rounding_type of a conversion, which is rounded down", mechanism.id)
         if mechanism.has("conversion_price") and money_of(mechanism, "conversion_price")[1] != NO_CURRENCY:
             self.package.omitted.add("conversion_price", mechanism.id)
         numerator, denominator = mechanism.ratio("ratio").as_integer_ratio()
         return replace(terms, numerator=numerator, denominator=denominator)
+
+    def check_classes(self, live: Collection[NewCertificate]) -> None:
+        """Refuse the terms that the ledger lacks, if they change a figure of today's cap table."""
+        held, package = Counter[tuple[bytes, bytes]](), self.package
+        for each in live:
+            held[each.asset, each.holder] += each.quantity
+        scales = {self.identities.asset(name): 10**each for name, each in self.decimals.items()}
+        for (asset, _), units in held.items():
+            if (mechanism := self._mechanisms.get(asset)) and (row := class_of(self.replay.books, asset)):
+                with package.attempt():
+                    converted = units * mechanism.ratio("ratio") * scales[row.terms.converts_to] / scales[asset]
+                    if mechanism.choice("rounding_type", _ROUNDINGS, "FLOOR")(converted) != floor(converted):
+                        what = "rounding_type rounds a holder's converted shares up, but the ledger rounds them down"
+                        package.refuse_unless_ignored(mechanism, "rounding_type", what)
+        for item, field in self._limits.values():
+            with suppress(InvalidInput):  # It is unlimited, or has been reported.
+                if not item.number(field):
+                    package.refuse_unless_ignored(item, field, f"{field} is 0, which on the ledger means no limit")

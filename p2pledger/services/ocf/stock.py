@@ -47,13 +47,16 @@ class Stock:
         self._awaiting: dict[str, Fraction] = {}
         """The certificates whose reissuance for today's split is still to come, with its ratio."""
 
-    def _certificate(self, item: Item, security: str, balance_of: str = "") -> NewCertificate:
+    def _certificate(
+        self, item: Item, security: str, sources: Sequence[Item] = (), balance_of: str = ""
+    ) -> NewCertificate:
+        """``sources``: the transactions that give the certificate."""
         recorder, issuance = self._recorder, self._recorder.issuances.get(security)
         if issuance is None or issuance.type != "TX_STOCK_ISSUANCE":
             raise not_adding_up(item, f"its successor {security} has no stock issuance")
         if security in self.issued:
             raise not_adding_up(item, f"security {security} is the result of two transactions")
-        recorder.note_date(item, issuance)
+        recorder.note_date(item, issuance, [recorder.issuances[each.text("security_id")] for each in sources])
         name = recorder.class_of(issuance)
         self.issued.add(security)
         self.live[security] = NewCertificate(
@@ -84,7 +87,7 @@ class Stock:
         results = [each for each in named if each in recorder.issuances and not (is_shared and each in self.issued)]
         now = [each for each in results if each not in self.delivered_later]
         issued, issuances = (
-            tuple(self._certificate(item, each) for each in now),
+            tuple(self._certificate(item, each, [item]) for each in now),
             [*map(recorder.issuances.get, results)],
         )
         total = 0
@@ -115,7 +118,7 @@ class Stock:
             if item.is_empty_text("balance_security_id"):
                 self._warnings.add("an empty balance_security_id is read as none", item.id)
             if balance := item.text("balance_security_id", ""):
-                balances[balance] = self._certificate(item, balance, source.label)
+                balances[balance] = self._certificate(item, balance, [item], source.label)
                 kept = balances[balance].quantity
                 self._pools.follow(recorder.issuances[balance], security)
             if taken + kept != source.quantity:
@@ -128,7 +131,7 @@ class Stock:
             holders.add(source.holder)
             moved += taken * self._awaiting.pop(security, Fraction(1))
         results = list(dict.fromkeys(each for item in group for each in item.texts("resulting_security_ids")))
-        issued = [self._certificate(first, each) for each in results]
+        issued = [self._certificate(first, each, group) for each in results]
         for each in results:
             self._pools.follow(recorder.issuances[each], security)
         if first.type == "TX_STOCK_CONSOLIDATION" and len(holders | {each.holder for each in issued}) > 1:

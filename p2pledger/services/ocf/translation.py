@@ -85,8 +85,9 @@ def translate(
     ignored_fields: Collection[str] = (),
 ) -> Plan:
     """Errors, flaws and omissions are noted in the package. The plan holds only if ``raise_errors`` finds none."""
+    package.ignored = ignored_fields
     plan = _Translation(package, identities, today, rules_version).run()
-    check_fields(package, ignored_fields)
+    check_fields(package)
     return plan
 
 
@@ -102,6 +103,8 @@ class _Translation:
         self._splits: set[str] = set()
         self._named = Counter[str]()
         """How often each security is named as a successor that takes effect with its transaction."""
+        self._replaced_on: dict[str, int] = {}
+        """By the successor of a grant: the day of its transaction. A balance often keeps the original grant date."""
         self._set_aside: set[str] = set()
         self._leavers: set[str] = set()
 
@@ -146,6 +149,7 @@ class _Translation:
         results, balance = item.raw_texts("resulting_security_ids"), item.raw_texts("balance_security_id")
         if item.type in _ENDINGS:
             self._options.predecessors |= dict.fromkeys((*results, *balance), item.text("security_id"))
+            self._replaced_on |= dict.fromkeys((*results, *balance), item.day("date"))
         elif item.type in _EXERCISES:
             for each in results:
                 issuance = self._recorder.issuances.get(each)
@@ -171,9 +175,10 @@ class _Translation:
         if (day := recorded or day) > self._today:
             raise item.error(f"it is dated {day_text(day)}, which is after the ledger's date {day_text(self._today)}")
         is_successor = security in self._named and security not in self._stock.delivered_later
-        if item.type in _VESTING:
-            self._days[max(day, self._recorder.issuances[security].day("date"))].append(item)
-        elif item.type == _GRANT or not (item.type.endswith("_ISSUANCE") and is_successor):
+        if item.type in (*_VESTING, _GRANT):
+            issued = self._recorder.issuances[security].day("date")
+            self._days[max(day, issued, self._replaced_on.get(security, 0))].append(item)
+        elif not (item.type.endswith("_ISSUANCE") and is_successor):
             self._days[day].append(item)
         if self._recorder.keeps_records and item.type in (_GRANT, "TX_STOCK_ISSUANCE"):
             for step in _remarked_steps(item):
@@ -218,7 +223,8 @@ class _Translation:
         stated = len(recorder.entries)
         self._options.expire(self._today)
         recorder.replay.day = self._today
-        self._options.require_windows()
+        self._options.check_open_grants()
+        recorder.check_classes(self._stock.live.values())
         self._check_other_objects()
         return Plan(tuple(recorder.entries), stated, tuple(recorder.holders), recorder.decimals)
 

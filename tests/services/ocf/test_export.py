@@ -152,3 +152,16 @@ def test_an_export_states_windows_and_vesting_in_the_fields_of_the_standard(tmp_
     balance = next(each for each in file["items"] if "vestings" in each)
     expected = [{"date": day_text(TODAY + 1), "amount": "0"}, {"date": day_text(TODAY + 7), "amount": "500"}]
     assert (balance["quantity"], balance["vestings"]) == ("900", expected)
+
+
+@pytest.mark.parametrize("name", ["merger", "cash_merger", "split", "reverse_split"])
+def test_a_window_and_records_survive_a_reorganisation_and_an_export(tmp_path, name):
+    world = with_outturns(company())
+    world.do([SetShareClass(NEW_SHARE, "New", "NS"), WITH_WINDOWS, founders_vesting(world)], "issuer")
+    world.do([replace(WARRANT, expiry_day=0), RecordLeaver(SHARE, "EC-1", LeavingReason.ANY, TODAY + 30)], "issuer")
+    assert not carry_out(world, announce(world, MANDATORY[name], days=10)).lapsed
+    for day, is_open in ((TODAY + 30, name != "cash_merger"), (TODAY + 31, False)):
+        world.pass_days(day - world.now_ms // DAY_MS)
+        assert any(each.options != "0" for each in table(world).classes) == is_open
+        again = summary(Imported(exported(world, tmp_path / str(day)), day).at(day_text(day)))
+        assert (again[0].classes, again[2]) == (frozenset(table(world).classes), records(world))

@@ -122,7 +122,9 @@ def test_descriptive_fields_change_nothing_and_are_named(tmp_path):
     def describe(items):
         for kind, found in places(items, issuer).items():
             for name in (name for name, field in FIELDS[kind].items() if field.use is Use.DESCRIPTIVE):
-                value = {"amount": "7", "currency": "EUR"} if name == "conversion_price" else "7"
+                value = {"conversion_price": {"amount": "7", "currency": "EUR"}, "rounding_type": "NORMAL"}.get(
+                    name, "7"
+                )
                 for values in found:
                     values[name] = value
                 expected.add(name)

@@ -6,7 +6,18 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.cap_table import Vesting
 from p2pledger.primitives.text.dates import day_text
 from tests.market.cap_table.company import ISSUER, records, table
-from tests.services.ocf.packages import TODAY, Imported, cancel, grant, lantern, stock, summary, transaction, yuan
+from tests.services.ocf.packages import (
+    TODAY,
+    Imported,
+    cancel,
+    conversion,
+    grant,
+    lantern,
+    stock,
+    summary,
+    transaction,
+    yuan,
+)
 from tests.services.ocf.start_up import OPTIONS, WINDOWS, convertible, leaves, start_up, started, warrant, with_dave
 
 
@@ -170,6 +181,10 @@ REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_p
         ("type of transaction is unknown", [transaction("STOCK_GIFT", "2024-08-01", "C-7")]),
         ("this transaction twice", [OPTION, *[cancel("G", 1, kind=OPTIONS)] * 2]),
         ("than has been cancelled", [OPTION, CANCELLED, returned("G", 401)]),
+        (
+            "resulting_security_ids is missing",
+            [OPTION, transaction(f"{OPTIONS}_TRANSFER", "2024-09-01", "G", quantity="1")],
+        ),
         ("than has been cancelled", [RESTRICTED, returned("R", 1)]),
         ("eight decimals", [{**OPTION, "exercise_price": yuan("0.123456789")}]),
         ("no exercise_price", [{**OPTION, "compensation_type": "RSU"}]),
@@ -208,6 +223,57 @@ def test_what_cannot_be_applied_is_one_error(tmp_path, message, transactions):
     with pytest.raises(InvalidInput, match=message) as caught:
         Imported(lantern(tmp_path, *transactions, change=with_dave))
     assert not hasattr(caught.value, "errors")
+
+
+def transferred(date, holder="bob"):
+    """Alice has had C-7 since 10 January."""
+    transfer = transaction("STOCK_TRANSFER", "2024-08-01", "C-7", quantity="9000", resulting_security_ids=["N"])
+    return [transfer, stock(date, "N", holder, 9_000)]
+
+
+def rounded(rounding, numerator):
+    """Carol's 400 preferred shares convert, and the smallest common share is a whole one."""
+    terms = {"new_ratio_conversion_mechanism": {**conversion(numerator, 3), "rounding_type": rounding}}
+    return [transaction("STOCK_CLASS_CONVERSION_RATIO_ADJUSTMENT", "2024-08-01", stock_class_id="preferred", **terms)]
+
+
+def limited(date, shares):
+    kind = "STOCK_CLASS_AUTHORIZED_SHARES_ADJUSTMENT"
+    return transaction(kind, date, stock_class_id="preferred", new_shares_authorized=shares)
+
+
+EARLY = {**OPTION, "early_exercisable": True, "vestings": [{"date": "2090-01-01", "amount": "400"}]}
+
+
+@pytest.mark.parametrize(
+    ("field", "harmful", "harmless"),
+    [
+        ("date", transferred("2024-08-05"), transferred("2024-08-05", "alice")),
+        ("date", transferred("2024-07-01"), transferred("2024-01-10")),
+        ("early_exercisable", [EARLY], [EARLY, CANCELLED]),
+        ("early_exercisable", [EARLY], [{**EARLY, "vestings": [{"date": "2025-01-01", "amount": "400"}]}]),
+        ("rounding_type", rounded("NORMAL", 5), rounded("NORMAL", 4)),
+        ("rounding_type", rounded("CEILING", 4), rounded("CEILING", 6)),
+        (
+            "new_shares_authorized",
+            [limited("2024-08-01", "0")],
+            [limited("2024-08-01", "0"), limited("2024-08-02", "500")],
+        ),
+        ("stock_plan_id", [{**OPTION, "stock_plan_id": "Plan", "stock_class_id": "common"}], [OPTION]),
+    ],
+)
+def test_a_field_that_is_lost_is_refused_only_where_it_changes_the_result(tmp_path, field, harmful, harmless):
+    with pytest.raises(InvalidInput, match=field) as caught:
+        Imported(package := lantern(tmp_path / "harmful", *harmful))
+    assert caught.value.hint.endswith(f"--ignore-field {field}")
+    assert Imported(package, ignored=[field]).plan.entries
+    assert Imported(lantern(tmp_path / "harmless", *harmless)).plan.entries
+
+
+def test_a_balance_that_keeps_the_grant_date_does_not_count_beside_its_predecessor(tmp_path):
+    balance = grant("2024-08-01", "B", "bob", 300), cancel("G", 100, "2024-09-01", OPTIONS, balance_security_id="B")
+    imported = Imported(lantern(tmp_path, OPTION, *balance))
+    assert [{*grants(imported, date)} & {"G", "B"} for date in ("2024-08-31", "2024-09-01")] == [{"G"}, {"B"}]
 
 
 def test_a_leaver_needs_a_date_and_rules_version_6(tmp_path):
