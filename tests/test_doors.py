@@ -22,6 +22,7 @@ ALLOWED = {
     "market/interplay/test_split_reads_all_history.py": 1,  # These two observe the rows that followers read.
     "market/test_asset_indexes.py": 2,
     "market/walk/books/auditor.py": 3,  # It observes each task, and the state before it.
+    "market/twins/test_twins.py": 1,  # It injects a fault into the prices of options.
     "market/test_version_differences.py": 1,
     "engine/network/test_hostile.py": 2,
     "engine/network/test_tls.py": 13,
