@@ -148,7 +148,7 @@ def test_an_import_that_began_without_records_continues_without_them(tmp_path, m
     with sync.Cluster(1, seed=7) as cluster:
         with monkeypatch.context() as patch, pytest.RaisesGroup(Crash, flatten_subgroups=True, allow_unwrapped=True):
             patch.setattr(importer, "NEWEST_RULES", 5)
-            patch.setattr(importer._Standing, "salt", importer.Standing.salt)
+            patch.setattr(importer, "salt_of", lambda *key: key[-1])
             ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
         report = ocf.import_package_sync(package, cluster.directory, money=[CASH])
         assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)
