@@ -43,6 +43,7 @@ from tests.market.twins.market import (
     SIGNER,
     WIND_DOWN_DAY,
     day_of,
+    when,
 )
 
 
@@ -65,7 +66,10 @@ class Legitimate(Enum):
         "freeze stops one that an outage has kept back."
     )
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
-    TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
+    TITLE_VOTES = (
+        "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver. A regulator's "
+        "release never waits, so it can free a delivery before a record date that does."
+    )
 
 
 _NAMES = {asset: name for name, asset in ASSETS.items()}
@@ -183,6 +187,16 @@ def overtakes(order, calm, disturbed):
     )
 
 
+def _released_early(deals, disturbance, ballot, late):
+    """Return the deliveries of parties whose freeze was lifted while an earlier record date of the ballot waited."""
+    is_held = any(isinstance(deal, Reorganisation) for deal in late.get(ballot.record_day, ()))
+    if not (is_held and disturbance.is_delay):
+        return []
+    freezes = (deal for deal in deals if isinstance(deal, Freeze))
+    freed = {each.holder for each in freezes if when(ballot.record_day + 1) <= each.lifted_at <= disturbance.ends_at}
+    return [deal for deal in deals if isinstance(deal, Delivery) and freed & {*deal.parties}]
+
+
 def _pooled(found, deliveries):
     """Add up the votes of the parties that late deliveries connect."""
     groups = []
@@ -224,6 +238,7 @@ def compare(calm, disturbed, late, used):
     for ballot in (deal for deal in deals if isinstance(deal, Ballot)):
         counts = votes(calm, ballot), votes(disturbed, ballot)
         deliveries = [deal for deal in late.get(ballot.record_day, ()) if isinstance(deal, Delivery)]
+        deliveries += _released_early(deals, disturbance, ballot, late)
         if disturbance.is_delay and deliveries and counts[0] != counts[1]:
             used.add(Legitimate.TITLE_VOTES)
             counts = (_pooled(each, deliveries) for each in counts)

@@ -14,9 +14,9 @@ from tests.market.market_world import account
 from tests.market.twins import business, disturbances, events, pair
 from tests.market.twins.business import Auction, Clawback, Freeze, MarginedRepo, Repo, Trade
 from tests.market.twins.differences import Legitimate
-from tests.market.twins.disturbances import Disturbance, Outage, Split, Stop
+from tests.market.twins.disturbances import Disturbance, Lapse, Outage, Split, Stop
 from tests.market.twins.draw import draw
-from tests.market.twins.events import Ballot, Dividend, Election, Options, Reorganisation
+from tests.market.twins.events import Ballot, Call, Dividend, Election, Options, Reorganisation
 from tests.market.twins.market import CASH, when
 from tests.market.twins.pair import Scenario, play
 from tests.market.twins.shrink import shrink
@@ -119,6 +119,33 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
     result = play(Scenario(OUTAGE, NEEDS[difference]), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
+
+
+def test_a_release_in_a_stop_can_free_a_delivery_before_a_held_ballot():
+    deals = (
+        Ballot(when(-11, 9), "share", 4),
+        Reorganisation(when(-10, 15), "bond", 3, "conversion", (("share", "1", 1),)),
+        Trade(when(3, 9, 53), "share", "alice", "carol", 3),
+        Freeze(when(3, 13), "bond", "carol", lifted_at=when(5, 3), of_all_assets=True),
+    )
+    result = play(Scenario(Stop(when(3, 23), when(5, 5)), deals), NEWEST_RULES)
+    assert result.findings == []
+    assert [name for section, name in result.counts if section == "legitimate"] == ["TITLE_VOTES"]
+
+
+@pytest.mark.parametrize(
+    ("disturbance", "start_day", "stage"),
+    [
+        (Lapse(Reorganisation(when(0, 13), "bond", 3, "tender", (("cash", "18", 1),), min_lots=500)), 4, "cancelled"),
+        (Outage(when(2, 20), when(4, 12)), 4, "cancelled"),
+        (Outage(when(2, 20), when(4, 12)), 3, "ended"),
+    ],
+)
+def test_a_repo_starts_only_if_its_start_date_is_not_after_a_call(disturbance, start_day, stage):
+    """The call's payment and a start on day 4 are due at the same moment, and a wait can change their order."""
+    deals = Call(when(-12, 15), "bond", 3), Repo(when(2, 11), "bond", "erin", "carol", 1, 4, lag=start_day - 2)
+    result = play(Scenario(disturbance, deals), NEWEST_RULES)
+    assert (result.findings, result.counts["Repo", stage]) == ([], 1)
 
 
 def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):

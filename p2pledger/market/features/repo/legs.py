@@ -19,10 +19,11 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.features.contracts.lateness import outage_ms
+from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.repo.cover import margin_of
 from p2pledger.market.features.repo.deadlines import delayed, retry_ms
 from p2pledger.market.features.repo.delivery import Delivery
-from p2pledger.market.features.repo.income import caught_up, is_held_back, since_agreed_start
+from p2pledger.market.features.repo.income import actions_on, caught_up, is_held_back, since_agreed_start
 from p2pledger.market.features.repo.rows import (
     ON_TIME,
     Delay,
@@ -38,6 +39,7 @@ from p2pledger.market.features.repo.rows import (
 )
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
     RepoKind,
@@ -65,6 +67,12 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if is_held_back(books, place, group):
         put_repo(books, place, group[0], place.time_ms + _WHILE_CLOSED_MS)
         return cost + _COST
+    for each in group:
+        if _starts_after_maturity(books, place, each):
+            put_repo(books, place, replace(each, status=RepoStatus.CANCELLED))
+            if each.id == row.id:
+                return cost + _COST
+            group = group[:1]
     group = [with_late_days(each, today) for each in caught_up(books, place, group)]
     cost, failure = cost + _COST * len(group), _attempt(books, place, group, today)
     if failure and group[-1].agreement != row.agreement:
@@ -73,6 +81,17 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if failure:
         _postpone(books, place, calendar, group, failure)
     return cost
+
+
+def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> bool:
+    """Return whether the collateral was redeemed before the agreed start, whether or not it has been paid yet."""
+    if row.is_running or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return False
+    for asset, actions in actions_on(books, [row]).items():
+        days = [each.terms.record_day for each in actions if each.terms.kind is ActionKind.REDEMPTION]
+        if min(days) < row.start_day if days else has_matured(books, asset):
+            return True
+    return False
 
 
 def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
