@@ -4,9 +4,11 @@ import pytest
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.holders import miscounts
+from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.features.repo.rows import require_repo
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import Eligible, SecureContract
+from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovatedTerms, NovateRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
@@ -19,7 +21,7 @@ from tests.market.interplay.test_holder_rule_of_outturn import ACTIONS, ALICE, B
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.netting import house
 from tests.market.reorganising import NEW_SHARE, reorganise, with_outturns
-from tests.market.trading import TODAY, salt
+from tests.market.trading import TODAY, salt, state
 
 ISSUER, MERGER = account("issuer"), ACTIONS["merger"][0]
 CEILING = SetHolderRules(CSDC, NEW_SHARE, most_share_ppm=50)
@@ -143,6 +145,26 @@ def test_a_promise_waits_until_the_successors_rules_allow_it(promise, bar) -> No
 @pytest.mark.parametrize("mode", [stories.NettingMode.GROSS, stories.NettingMode.CASH], ids=lambda mode: mode.name)
 def test_no_mode_of_netting_passes_the_successors_rules(mode) -> None:
     assert barred(PROMISES["venue's trade"], "eligibility", mode).free("bob", NEW_SHARE) == 0
+
+
+@pytest.mark.parametrize("bar", BARS)
+def test_a_central_counterpartys_sides_end_in_cash_if_the_successor_stays_barred(bar) -> None:
+    """Bob has bought 100 shares for 30.00, and their successors are worth 40.00. Alice keeps them."""
+    world = with_outturns(house.house(central="dealer", alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
+    house.join(world, "alice", "bob", cap=5_000, cover={CASH: 5_000})
+    world.do([price(0, "0.3"), BARS[bar][0]], "auditor", "csdc", *["issuer"] * (bar == "first refusal"))
+    trade = house.traded(stories.SALE)
+    world.do([trade, SetHold(trade.id, ALICE, True)], "sse", "alice")
+    house.run(world)
+    sides = [side_id(trade.id, each) for each in (ALICE, BOB)]
+    reorganise(world, MERGER)
+    world.do([SetHold(sides[0], ALICE, False), price(1, "0.4", NEW_SHARE)], "alice", "auditor")
+    world.pass_days(3)
+    assert all(state(world, each).is_open for each in sides)
+    world.pass_days(32)
+    assert not any(state(world, each).is_open for each in sides)
+    assert [world.holding(each, CASH).total for each in ("alice", "bob")] == [49_000, 51_000]
+    assert (world.free("alice", NEW_SHARE), check_invariants(world.version)) == (1_000, [])
 
 
 @pytest.mark.parametrize("bar", BARS)

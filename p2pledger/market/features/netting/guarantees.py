@@ -6,7 +6,8 @@ A member's *exposure* is the sum of the positive replacement costs of its open s
 central counterparty. Gains do not offset losses, because a member can choose which of its sides to settle.
 
 A trade is novated only if every member's exposure then stays within its cap. A side does not expire, and if it is
-cancelled, its replacement cost becomes an obligation.
+cancelled, its replacement cost becomes an obligation. Only a side in a successor with holder rules or restrictions
+expires, once it has a price, because these may bar its receiver or the central counterparty for good.
 
 Settlement knows nothing of this, so the core settles a side like any other trade. Instead, a scheduled task reviews
 each side just before each cycle: it revalues an open side, and releases one that has ended.
@@ -24,13 +25,16 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.conditions.claims import HolderRules
 from p2pledger.market.conditions.markets import MarketRow, has_defaulted, market_of, member_of, next_cycle_ms
 from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.features.netting.cover import Prices, add_debt, debt_of, order_on_cover, share_cover
 from p2pledger.market.features.netting.debts import carry, open_claim
 from p2pledger.market.features.netting.novation import MOST_NETTED_LEGS, Trade, has_guarantee, novate
 from p2pledger.market.features.settlement.agreement import close
 from p2pledger.market.features.settlement.fails.parts import link_piece
+from p2pledger.market.features.settlement.former_legs import agreed_legs
 from p2pledger.market.features.settlement.market_claims import agreed_parties
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -183,8 +187,22 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
         cost = replacement_cost(Prices(books, market, place.time_ms), legs, account)
         set_cost(books, market, account, identifier, cost or 0)
         _schedule_review(books, place, market, account, identifier)
+    if _may_stay_barred(books, place, market, trade, account):
+        return row
     calendar = require_calendar(books, market.name)
     return replace(row, expires_ms=max(row.expires_ms, expiry_ms(calendar, calendar.day_of(place.time_ms))))
+
+
+def _may_stay_barred(books: Books, place: BlockContext, market: MarketRow, side: Trade, account: bytes) -> bool:
+    """Return whether a side delivers a successor whose rules may never allow that, and can be settled in cash."""
+    if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return False
+    agreed = {leg.asset for leg in agreed_legs(books, side.identifier, side.row)}
+    present = {leg.asset for leg in side.legs}
+    has_rules = any(books.row(HolderRules, asset) or is_restricted(books, asset) for asset in present - agreed)
+    if agreed <= present or not has_rules:
+        return False
+    return replacement_cost(Prices(books, market, place.time_ms), side.legs, account) is not None
 
 
 def _schedule_review(books: Books, place: BlockContext, market: MarketRow, account: bytes, side: bytes) -> None:
