@@ -42,7 +42,7 @@ from p2pledger.market.conditions.reorganisations import (
     must_wait,
     put_conversion,
 )
-from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault
+from p2pledger.market.containment import BULK_TASKS, contain, is_compiled, is_rule_fault, suppress_rule_errors
 from p2pledger.market.feature import Handler
 from p2pledger.market.features.corporate_actions.record_dates import (
     detach_record_dates,
@@ -294,11 +294,12 @@ class _Run:
 
 def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
     """Closing the register may meet the same fault as the record date. It stays open then."""
-    try:
+    mark = books.mark()
+    with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)
-    except Exception as error:
-        if not (isinstance(error, Refused) or is_rule_fault(error)):
-            raise
+        books.encode_rows()
+        return
+    books.back_to(mark)
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:

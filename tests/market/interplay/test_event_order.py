@@ -6,7 +6,8 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
-from p2pledger.market.features.corporate_actions import record_dates
+from p2pledger.market.conditions.reorganisations import Closure
+from p2pledger.market.features.corporate_actions import event_order, record_dates
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.holdings.due import Postponed, next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
@@ -249,6 +250,21 @@ def test_a_held_action_cannot_be_withdrawn():
     run_to(world, at(TODAY + 2, 9))
     world.refuse("action_closed", WithdrawAction(dividend.id), "issuer", "csdc")
     world.do(WithdrawAction(later.id), "issuer", "csdc")
+
+
+def test_a_register_that_cannot_be_closed_for_a_parked_record_date_is_not_half_closed(monkeypatch):
+    world = market()
+    funded(world, SHARE, TODAY)
+
+    def faulty(*_):
+        raise KeyError("an injected fault")
+
+    world.may_fault = True
+    monkeypatch.setattr(record_dates, "record_former_holders", faulty)
+    monkeypatch.setattr(event_order, "set_asset_flag", faulty)
+    run_to(world, at(TODAY + 2))
+    assert not any(world.books.rows(Closure))
+    world.do(Transfer(ALICE, BOB, SHARE, 1), "alice")
 
 
 @pytest.mark.parametrize("remedy", ["retry", "withdraw"])
