@@ -20,9 +20,10 @@ from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, Ope
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market import test_fails as fails
 from tests.market.encumbered import AUDITOR, loan, price
+from tests.market.interplay.delays import DELAYS, delay, funded, run_to
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.netting import house
-from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, outturn, reorganise, terms_of, with_outturns
+from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
 from tests.market.test_obligations import owed
 from tests.market.test_reorganised_business import forward, payment
 from tests.market.trading import TODAY, at, leg, matched, salt, state
@@ -199,6 +200,19 @@ def test_a_creditor_that_could_not_be_paid_in_the_old_security_meets_the_outturn
     world.do(SetHolderRules(CSDC, NEW_SHARE), "csdc")
     world.pass_days(1)
     assert (world.free("bob", SHARE), world.free("bob", NEW_SHARE)) == (0, 100)
+
+
+@pytest.mark.parametrize("how", DELAYS)
+def test_a_barred_creditor_earns_the_dividend_that_has_waited_for_the_merger_of_its_debt(how) -> None:
+    world = market()
+    world.do(SetHolderRules(CSDC, SHARE, required=("qualified",)), "csdc")
+    owed(world, (ALICE, BOB, 100), asset=SHARE)
+    before = world.free("bob", CASH)
+    announce(world, ACTIONS["merger"][0])
+    funded(world, NEW_SHARE, TODAY + 1)
+    delay(world, how, at(TODAY, 20), at(TODAY + 3, 9))
+    run_to(world, at(TODAY + 6))
+    assert (world.free("bob", NEW_SHARE), world.free("bob", CASH) - before) == (0, 500)
 
 
 def test_a_split_does_not_take_a_trade_over_a_permissions_amount() -> None:

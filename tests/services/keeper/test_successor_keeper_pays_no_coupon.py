@@ -9,11 +9,11 @@ import pytest
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
-from p2pledger.primitives.market.confidential import collected_id
+from p2pledger.primitives.market.confidential import PayPoolIncome, collected_id
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from p2pledger.services.keeper.income import Distributor
+from p2pledger.services.keeper.signing import Keeper
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
 from tests.services.keeper.test_income import cash, eventually, logged
 
@@ -96,7 +96,7 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
 async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_keys(monkeypatch, caplog, in_notes):
     caplog.set_level("INFO", "p2pledger.keeper")
     async with open_desk(BOND, *[CNY] * in_notes) as desk:
-        ledger, send = desk.ledger, Distributor._send
+        ledger, send = desk.ledger, Keeper.transact
         for party, kept in ((A, 100), (B, 0)):
             (await ledger.do("redeem", asset=BOND, source=party, amount=10**6 - kept)).check()
         (await ledger.enter_pool(A, BOND, 100)).check()
@@ -108,13 +108,13 @@ async def test_a_half_distributed_coupon_is_finished_only_with_the_predecessors_
         async def gains():
             return [sum(await cash(desk, each)) for each in (A, B)]
 
-        async def send_except_to_b(self, collection, target, *more):
-            if target == desk.account(B):
+        async def send_except_to_b(self, operations, *more):
+            if any(isinstance(each, PayPoolIncome) and each.target == desk.account(B) for each in operations):
                 raise InvalidInput("the keeper is interrupted")
-            await send(self, collection, target, *more)
+            return await send(self, operations, *more)
 
         with monkeypatch.context() as patch:
-            patch.setattr(Distributor, "_send", send_except_to_b)
+            patch.setattr(Keeper, "transact", send_except_to_b)
             await pay_coupon(desk)
             await logged(caplog, "1 of 2 holders are not paid yet")
             await desk.stop("CCDC")
