@@ -2,7 +2,8 @@
 
 A record date that is held ends later than the seizure, although it is dated before it. So the ledger notes what an
 order takes while a register is closed. The notes follow the units through the reorganisations that come first. A record
-date up to the order's time then counts these units for the former holder, for income and for votes.
+date up to the order's time then counts these units for the former holder, for income and for votes. The outturns of a
+spin-off up to that time are passed back to it (``features/corporate_actions/positions.py``).
 """
 
 from __future__ import annotations
@@ -23,15 +24,17 @@ from p2pledger.market.conditions.corporate_actions import (
     write_down,
 )
 from p2pledger.market.conditions.custody import allocated
-from p2pledger.market.conditions.reorganisations import Change, Closure, closed_before
+from p2pledger.market.conditions.reorganisations import Closure, closed_before
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 from p2pledger.primitives.schema.forms import Formed
 
 MAX_NOTES: Final = 4_096
 """A closed register with so many notes accepts no further seizure."""
+CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reopens"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +46,8 @@ class Seized(Formed):
     target: bytes
     units: int
     customer: bytes = b""
+    takes_all: bool = False
+    """Whether the order covers all assets, so that it would have taken the outturns of a spin-off too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +75,9 @@ def note_seized(books: Books, place: BlockContext, asset: bytes, seized: Iterabl
         books.put(LateSeizures, LateSeizures.key(asset), LateSeizures(notes))
 
 
-def follow_seizures(books: Books, place: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
-    books.put(LateSeizures, key, None)
-    for asset in (change.asset, *change.others):
-        notes = (replace(each, units=change.outturn(each.units).get(asset, 0)) for each in row.notes)
-        note_seized(books, place, asset, notes)
+def is_spun_off_by(books: Books, terms: AnnounceReorganisation, time_ms: int) -> bool:
+    """Return whether this is a spin-off whose record date had ended by a time."""
+    return terms.kind is ReorganisationKind.SPIN_OFF and require_action(books, terms.id).record_ms <= time_ms
 
 
 def forget_seizures(books: Books, asset: bytes) -> None:

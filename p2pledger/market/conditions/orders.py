@@ -159,6 +159,9 @@ class OrderRow(TableRow):
         """Whether it gives units to a target."""
         return self.power in (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
+    def seized(self, account: bytes, target: bytes, units: int, customer: bytes = b"") -> Seized:
+        return Seized(self.entered_ms, account, target, units, customer, takes_all=not self.asset)
+
     def stands_at(self, time_ms: int) -> bool:
         return self.status is OrderStatus.STANDING and not (self.expires_ms and time_ms > self.expires_ms)
 
@@ -425,6 +428,6 @@ def taking(
     """Free units to the order's target; what it has no room for (below 2^64 in all) stays."""
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
-        note_seized(books, place, asset, [Seized(order.entered_ms, account, order.target, amount)])
+        note_seized(books, place, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
         yield Movement(asset, account, FREE_SPOT, order.target, FREE_SPOT, amount, Cause.ORDER, Order.code, purpose)

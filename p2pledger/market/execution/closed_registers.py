@@ -11,7 +11,10 @@ from p2pledger.market.conditions.reorganisations import (
     register_closed,
     require_none_closed,
 )
-from p2pledger.market.features.corporate_actions.register_closure import require_room_for_freeze
+from p2pledger.market.features.corporate_actions.register_closure import (
+    require_no_paged_seizure,
+    require_room_for_freeze,
+)
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import FundAction
@@ -27,7 +30,10 @@ def require_registers_open(books: Books, place: BlockContext, operation: Operati
         require_none_closed(books, place)
     elif isinstance(operation, Order) and operation.asset and not (operation.party or operation.account):
         require_room_for_freeze(books, operation.asset)
-    elif not isinstance(operation, Order | Appeal | FreezeNotes | ReleaseNotes):
+    elif isinstance(operation, Order):
+        for asset in books.assets_read(AssetFlag.CLOSED) if operation.target else ():
+            require_no_paged_seizure(books, place, asset)
+    elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes):
         for asset in books.assets_read(AssetFlag.CLOSED):
             if asset in converting_assets(books) or not _is_open_while_waiting(books, place, operation, asset):
                 raise register_closed(books, place, asset)

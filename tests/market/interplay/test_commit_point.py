@@ -20,6 +20,7 @@ from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
 from tests.market.authority import by_authority, release
 from tests.market.cap_table.company import view
 from tests.market.interplay.resting import ALICE, BOB, CAROL, KINDS, announced, business_of, resting
+from tests.market.interplay.test_holder_rule_of_outturn import QUALIFIED
 from tests.market.market_world import CASH, SHARE, account, founded, with_money
 from tests.market.offerings import raising
 from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, terms_of, with_outturns
@@ -163,7 +164,7 @@ def test_the_announcer_bears_the_rounding_of_cancelled_units_that_an_order_takes
     keep_only(world, {NEW_SHARE: 198 + spare})
     assert carry_out(world, announce(world, terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 1, 10)))).lapsed == ""
     assert [row.amount for _, row in world.books.rows(Obligation)] == [1] * (1 - spare)
-    world.do(Issue(NEW_SHARE, ISSUER, 1), "issuer")
+    world.do([QUALIFIED, Issue(NEW_SHARE, ISSUER, 1)], "csdc", "issuer")  # An outturn passes the holder rules.
     world.pass_days(1)
     assert (world.free("alice", NEW_SHARE), world.free("carol", NEW_SHARE)) == (100, 99)
     assert check_invariants(world.version) == []

@@ -9,6 +9,7 @@ from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.late_seizures import LateSeizures
 from p2pledger.market.features.corporate_actions import register_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
+from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.orders import limits, seizure
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind
@@ -161,6 +162,81 @@ def test_a_record_date_that_version_5_has_held_counts_the_holder_before_a_seizur
     world.do(seizing(400), *REGULATORS)
     finish(world)
     assert (world.free("dave", SHARE), gains(world, before, "alice", "dave")) == (1_200, [15_000, 0])
+
+
+# Spin-offs
+
+SPIN_OFF = terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 2))
+
+
+def held_by(world, asset, *names):
+    return [world.holding(each, asset).total for each in names]
+
+
+@pytest.mark.parametrize("step", [None, Step.CHECK, Step.CONVERT_POSITIONS, Step.FOLLOW])
+@pytest.mark.parametrize(
+    ("terms", "taken"),
+    [({"quantity": 400}, 400), ({"quantity": 0}, 1_000), ({"quantity": 0, "catches_later": True}, 1_000)],
+)
+def test_a_spin_off_stays_with_the_holder_on_its_record_date(monkeypatch, step, terms, taken):
+    """The order comes while the spin-off waits in a stop, or at a step of its conversion."""
+    world = market()
+    faults = Faults(monkeypatch, world)
+    faults.park(announce(world, SPIN_OFF), step)
+    run_to(world, at(TODAY + 2, 9)) if step else stop(world)
+    world.do(seizing(**terms), *REGULATORS)
+    if step:
+        faults.repair()
+    finish(world)
+    assert held_by(world, SHARE, "alice", "dave") == [1_000 - taken, taken]
+    assert (disposable(world.books, world.place, NEW_SHARE, ALICE), held_by(world, NEW_SHARE, "dave")) == (2_000, [0])
+
+
+def test_a_seizure_of_all_assets_takes_an_earlier_spin_off_too():
+    world = market()
+    announce(world, SPIN_OFF)
+    stop(world)
+    world.do(seizing(0, asset=b""), *REGULATORS)
+    finish(world)
+    assert held_by(world, NEW_SHARE, "alice", "dave") == [0, 2_000]
+
+
+def test_the_former_holder_has_the_income_and_the_votes_of_its_spin_off():
+    world = market()
+    before = cash(world, "alice", "dave")
+    announce(world, SPIN_OFF)
+    funded(world, NEW_SHARE, TODAY + 3)
+    vote = ballots.call(world, assets=(NEW_SHARE,), record_day=TODAY + 1, closes_ms=at(TODAY + 9))
+    stop(world)
+    world.do([seizing(400), seizing(100, of=DAVE, target=BOB)], *REGULATORS)
+    finish(world)
+    assert gains(world, before, "alice", "dave") == [10_000, 0]
+    assert ballots.votes_of(world, vote, "alice", "dave", "bob") == [2_000, 0, 0]
+
+
+def test_the_target_owes_the_spin_off_of_locked_shares_until_they_are_free():
+    world = market()
+    world.do(Lock(ALICE, SHARE, 400, BOB), "alice")
+    announce(world, SPIN_OFF)
+    stop(world)
+    world.do(seizing(1_000), *REGULATORS)
+    finish(world)
+    assert held_by(world, NEW_SHARE, "alice", "dave") == [1_200, 800]
+    assert [(x.debtor, x.creditor, x.amount) for _, x in world.books.rows(Obligation)] == [(DAVE, ALICE, 800)]
+
+
+def test_omnibus_customers_keep_the_spin_off_of_their_seized_shares(monkeypatch):
+    world = market()
+    pool = ballots.with_pool(world)
+    announce(world, SPIN_OFF)
+    stop(world)
+    with monkeypatch.context() as patch:
+        patch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 2)
+        world.refuse("order_too_wide", seizing(600, of=pool), *REGULATORS)
+    world.do(seizing(450, of=pool), *REGULATORS)
+    finish(world)
+    assert [allocated(world.books, pool, NEW_SHARE, each) for each in (BOB, DAVE)] == [400, 200]
+    assert world.books.holding(NEW_SHARE, pool).total == 1_200
 
 
 # Elections

@@ -15,6 +15,7 @@ from p2pledger.market.conditions.corporate_actions import (
     RecordDay,
     Resumed,
 )
+from p2pledger.market.conditions.late_seizures import LateSeizures
 from p2pledger.market.conditions.reorganisations import (
     Closure,
     Converting,
@@ -28,7 +29,9 @@ from p2pledger.market.feature import (
     Catalogue,
     Encumbrancer,
     Feature,
+    Follower,
     Identified,
+    Stage,
     View,
     is_public,
     texts_of,
@@ -47,6 +50,7 @@ from p2pledger.market.features.corporate_actions import (
 from p2pledger.market.features.corporate_actions.causes import CAUSES
 from p2pledger.market.features.corporate_actions.explorer import EXPLORER
 from p2pledger.market.features.corporate_actions.invariants import check_actions, check_reorganisations
+from p2pledger.market.features.corporate_actions.positions import follow_seizures
 from p2pledger.market.features.corporate_actions.record_dates import end_record_date
 from p2pledger.market.features.corporate_actions.register_closure import resume_after_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Election, Reorganisation
@@ -57,6 +61,7 @@ from p2pledger.market.features.corporate_actions.split_bonds import FOLLOWERS
 from p2pledger.market.holdings.due import DueKind, Postponed, PostponedFor
 from p2pledger.market.reading.budget import CURSOR
 from p2pledger.market.reading.readers import Tells
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.schema.fields import (
@@ -139,7 +144,10 @@ def declare_corporate_actions(catalogue: Catalogue) -> Feature:
         exposure=reports.exposure,
         cash_ladder=forecast.cash_flows,
         retention=RETENTIONS,
-        reorganisation=FOLLOWERS,
+        reorganisation=(
+            *FOLLOWERS,
+            Follower(LateSeizures, Stage.RESTATE, follow_seizures, LateSeizures.prefix, Gate.EVENTS_IN_DATE_ORDER),
+        ),
         identifiers=(Identified("action", ActionRow, lambda row: (), is_public),),
         runs_in_stop=(DueKind.RESUME_TASKS,),
         explorer=EXPLORER,

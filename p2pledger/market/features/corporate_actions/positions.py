@@ -10,6 +10,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import NOBODY, Holding, Lock, Table
 from p2pledger.market.conditions.custody import Beneficiary, allocated
+from p2pledger.market.conditions.held import disposable
+from p2pledger.market.conditions.late_seizures import LateSeizures, Seized, is_spun_off_by, note_seized
 from p2pledger.market.conditions.omnibus import credit_customer, reallocate
 from p2pledger.market.conditions.reorganisations import Change, Credit
 from p2pledger.market.features.corporate_actions.reorganisation_rules import pay_in
@@ -19,6 +21,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Encumbrance, Sp
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import force, restate
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
 
 _FREE: Final = b"\0" + NOBODY
@@ -131,7 +134,7 @@ def convert(books: Books, place: BlockContext, change: Change, position: Positio
     if customer and new > old:
         reallocate(books, account, asset, b"", customer, new - old)
     pay_credits(books, place, change, position, credits)
-    follow_position(books, place, account, position.spot, customer, old, credits)
+    follow_position(books, place, change, account, position.spot, customer, old, credits)
 
 
 def restatement(change: Change, position: Position, new: int) -> Movement:
@@ -176,6 +179,31 @@ def _funded_part(books: Books, place: BlockContext, change: Change, position: Po
             pay_in(books, place, change.terms, asset, lacking, 0)
         except Refused:
             books.back_to(mark)
-            owe(books, place, payer, position.account, asset, lacking, DebtCause.INCOME, change.id, position.customer)
+            debt = payer, position.account, asset, lacking, DebtCause.INCOME, change.id, position.customer
+            owe(books, place, *debt, is_outturn=True)
             return credit._replace(amount=credit.amount - lacking)
     return credit
+
+
+def follow_seizures(books: Books, place: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
+    """Convert the notes of seizures in the closed register. Undo a later one in the outturns of a spin-off."""
+    books.put(LateSeizures, key, None)
+    later = {x for x in row.notes if not x.takes_all and is_spun_off_by(books, change.terms, x.order_ms)}
+    for asset in (change.asset, *change.others):
+        followed = (each for each in row.notes if asset == change.asset or each not in later)
+        note_seized(books, place, asset, (replace(x, units=change.outturn(x.units).get(asset, 0)) for x in followed))
+    for each in reversed(row.notes):
+        for credit in change.credits(each.units)[1:] if each in later else ():
+            _pass_back(books, place, change, each, credit)
+
+
+def _pass_back(books: Books, place: BlockContext, change: Change, seized: Seized, credit: Credit) -> None:
+    """Give a former holder its outturn. The order's target owes the part that it does not have free."""
+    asset, source, holder = credit.asset, seized.target, seized.account
+    if seized.customer:
+        credit_customer(books, holder, asset, seized.customer, credit.amount)
+        return
+    if paid := min(credit.amount, disposable(books, place, asset, source)):
+        purpose = Purpose(Booking(change.terms, seized.units, seized.units, credit), change.id)
+        force(books, place, Movement(asset, source, FREE_SPOT, holder, FREE_SPOT, paid, Cause.SETTLEMENT, 0, purpose))
+    owe(books, place, source, holder, asset, credit.amount - paid, DebtCause.MARKET_CLAIM, change.id, is_outturn=True)

@@ -20,7 +20,7 @@ from p2pledger.market.conditions.corporate_actions import (
     vote_records_of,
 )
 from p2pledger.market.conditions.instruments import circulating
-from p2pledger.market.conditions.late_seizures import forget_seizures
+from p2pledger.market.conditions.late_seizures import CLOSED_RULE, forget_seizures, is_spun_off_by
 from p2pledger.market.conditions.omnibus import Seizing, is_being_seized
 from p2pledger.market.conditions.reorganisations import (
     Change,
@@ -177,6 +177,14 @@ def require_room_for_freeze(books: Books, asset: bytes) -> None:
         if is_paying and any(islice(books.rows(Holding, asset), _MAX_FROZEN, None)):
             rule = f"action {row.terms.id.hex()[:8]} pays over {_MAX_FROZEN} holders: freeze parties instead"
             raise Refused(Reason.ORDER_TOO_WIDE, rule)
+
+
+def require_no_paged_seizure(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Refuse a seizure from too many customers to note, while a spin-off waits whose outturns stay with them."""
+    for identifier in involved_in(books, asset) if is_being_seized(books, [asset]) else ():
+        row = books.row(Reorganisation, Reorganisation.key(identifier))
+        if row is not None and row.terms.asset == asset and is_spun_off_by(books, row.terms, place.time_ms):
+            raise Refused(Reason.ORDER_TOO_WIDE, CLOSED_RULE)
 
 
 def reopen_register(books: Books, place: BlockContext, row: Reorganisation) -> Progress:

@@ -9,15 +9,18 @@ An order over all assets is executed at once in the others, if it meets only one
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
+from p2pledger.market.conditions.late_seizures import is_spun_off_by
 from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, change_over, over_key
-from p2pledger.market.conditions.reorganisations import outturn_since
+from p2pledger.market.conditions.reorganisations import Change, outturn_since
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.features.orders.seizure import holdings_in
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 
@@ -33,6 +36,16 @@ class DeferredOrder(PartRow):
     units_ms: int
     elected: int = 0
     """The part of its quantity that is held as the outturns of elections."""
+
+
+def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:
+    """A seizure of one asset has no claim to the outturns of a spin-off that is dated before it."""
+    is_seizure = place.has(Gate.EVENTS_IN_DATE_ORDER) and order.takes and bool(order.asset)
+    return is_seizure and is_spun_off_by(books, change.terms, order.entered_ms)
+
+
+def outturn_taken(books: Books, place: BlockContext, order: OrderRow, change: Change, units: int) -> dict[bytes, int]:
+    return {change.asset: units} if leaves_outturns(books, place, order, change) else change.outturn(units)
 
 
 def take_parts(
@@ -51,7 +64,8 @@ def take_parts(
         return [order]
     wanted = Counter[bytes]()
     if order.quantity:
-        wanted = outturn_since(books, order.asset, order.quantity - deferred.elected, deferred.units_ms)
+        units, convert = order.quantity - deferred.elected, partial(outturn_taken, books, place, order)
+        wanted = outturn_since(books, order.asset, units, deferred.units_ms, convert=convert)
         accounts = (account for _, found in holdings_in(books, order) for account in found)
         held[order.asset] = sum(books.holding(order.asset, account).total for account in accounts)
     # If the usual outturns fall short, it reaches all that it holds: cash for fractions, and outturns of elections.

@@ -13,6 +13,7 @@
 
 An order that catches all later credits also catches those of a security among the outturns, so units that are on their
 way do not escape it. A freeze does so only if the holder had none of that security, which it must leave free.
+A seizure that is younger than a spin-off's record date does not extend to its outturns.
 
 Orders over all assets need no change. Only the outturns' registers stay open, so their holds are written together with
 each position (``follow_position``). The rows of the asset itself are restated at the end.
@@ -28,7 +29,6 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, AssetFlag, PartRow, Table
 from p2pledger.market.conditions.held import holds_on
-from p2pledger.market.conditions.late_seizures import LateSeizures, follow_seizures
 from p2pledger.market.conditions.orders import (
     EVERYTHING,
     Attachment,
@@ -42,7 +42,7 @@ from p2pledger.market.conditions.orders import (
 from p2pledger.market.conditions.parties import accounts_of
 from p2pledger.market.conditions.reorganisations import Change, Credit, scope_of
 from p2pledger.market.feature import Follower, Stage
-from p2pledger.market.features.orders.deferral import DeferredOrder
+from p2pledger.market.features.orders.deferral import DeferredOrder, leaves_outturns
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
@@ -102,6 +102,7 @@ def _is_claim(over: OrderOver) -> bool:
 def follow_position(
     books: Books,
     place: BlockContext,
+    change: Change,
     account: bytes,
     spot: Spot,
     customer: bytes,
@@ -114,11 +115,12 @@ def follow_position(
     asset = credits[0].asset
     _follow_freezes_of_all(books, place, account, spot.bucket, credits)
     for identifier, subject, order, over in _orders_naming(books, place, asset, account):
-        _follow_hold(books, place, identifier, subject, order, over, account, spot, units, credits)
+        reached = credits[:1] if leaves_outturns(books, place, order, change) else credits
+        _follow_hold(books, place, identifier, subject, order, over, account, spot, units, reached)
     if spot.bucket is not Bucket.FREE:
-        _follow_attachments(books, place, account, spot, units, credits)
-    for identifier, _, _, _ in _orders_naming(books, place, asset, customer) if customer else ():
-        for each, amount, *_ in credits[1:]:
+        _follow_attachments(books, place, change, account, spot, units, credits)
+    for identifier, _, order, _ in _orders_naming(books, place, asset, customer) if customer else ():
+        for each, amount, *_ in () if leaves_outturns(books, place, order, change) else credits[1:]:
             if amount and _over(books, customer, each, identifier).is_empty:
                 # Any row over a customer stops its share. With a base of 0 it holds none of its own account's units.
                 change_over(books, place, identifier, customer, each, OrderOver(holds=amount, base=0))
@@ -232,13 +234,14 @@ def follow_election(
 
 
 def _follow_attachments(
-    books: Books, place: BlockContext, account: bytes, spot: Spot, units: int, credits: Sequence[Credit]
+    books: Books, place: BlockContext, change: Change, account: bytes, spot: Spot, units: int, credits: Sequence[Credit]
 ) -> None:
     """Give the orders that wait for a spot's units their shares of its credits. No unit goes to two orders."""
     asset, seen = credits[0].asset, 0
     for key, over in list(books.rows(OrderOver, account + asset)):
         identifier, waited = key[48:], sum(each.amount for each in over.attached if each.spot == spot)
-        if not waited or _standing(books, place, identifier) is None:
+        order = _standing(books, place, identifier) if waited else None
+        if order is None or leaves_outturns(books, place, order, change):
             continue
         before, seen = seen, min(units, seen + waited)
         for index, credit in reversed(list(enumerate(credits))):  # The asset last: an order without rows is executed.
@@ -253,6 +256,11 @@ def _follow_attachments(
 
 
 # Followers
+
+
+def _stays(books: Books, place: BlockContext, change: Change, identifier: bytes) -> bool:
+    order = books.row(OrderRow, identifier)
+    return order is not None and leaves_outturns(books, place, order, change)
 
 
 def _check(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
@@ -283,6 +291,8 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
     subject, identifier = key[:32], key[48:]
     if key[32:48] != change.asset or not (over.all_hold == EVERYTHING or over.holds == over.base == EVERYTHING):
         return
+    if _stays(books, place, change, identifier):
+        return
     if (order := _deferred(books, identifier)) is not None and (order.quantity or not order.catches_later):
         return  # Its row is unlimited only while it waits.
     if subject == NOBODY and place.has(Gate.ONE_COMMIT_POINT):
@@ -299,7 +309,7 @@ def _extend_freeze(books: Books, place: BlockContext, change: Change, key: bytes
 
 def _restate(books: Books, place: BlockContext, change: Change, key: bytes, over: OrderOver) -> None:
     subject, identifier = key[:32], key[48:]
-    if key[32:48] != change.asset:
+    if key[32:48] != change.asset or _stays(books, place, change, identifier):
         return
     done = books.row(Restated, Restated.key(subject, identifier, scope_of(books, change.asset))) or Restated()
 
@@ -343,5 +353,4 @@ FOLLOWERS: Final = (
     Follower(OrderOver, Stage.PREPARE, _extend_freeze),
     Follower(OrderOver, Stage.RESTATE, _restate),
     Follower(Restated, Stage.RESTATE, _forget, lambda asset: Restated.prefix()),
-    Follower(LateSeizures, Stage.RESTATE, follow_seizures, LateSeizures.prefix, Gate.EVENTS_IN_DATE_ORDER),
 )

@@ -30,7 +30,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import Asset, AssetFlag
 from p2pledger.market.conditions.custody import beneficiaries_of
-from p2pledger.market.conditions.late_seizures import MAX_NOTES, Seized, is_record_date_held, note_seized, seizures_in
+from p2pledger.market.conditions.late_seizures import (
+    CLOSED_RULE,
+    MAX_NOTES,
+    is_record_date_held,
+    note_seized,
+    seizures_in,
+)
 from p2pledger.market.conditions.omnibus import in_proportion, require_no_seizure
 from p2pledger.market.conditions.order_guard import catchable
 from p2pledger.market.conditions.orders import (
@@ -73,7 +79,6 @@ _MOST_LOOKS: Final = 65_536
 """Most holdings that one order looks at: accounts times assets."""
 _MOST_EFFECTS: Final = 512
 """Most spots from which one order takes."""
-_CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reopens"
 
 
 def subject_of(order: OrderRow) -> tuple[bytes, bool]:
@@ -121,7 +126,7 @@ def seize(
     for asset, holders in list(holdings_in(books, order, left_out)):
         require_asset(books, asset)  # It may be converting.
         if len(seizures_in(books, asset)) >= MAX_NOTES:
-            raise Refused(Reason.ORDER_TOO_WIDE, rule=_CLOSED_RULE)
+            raise Refused(Reason.ORDER_TOO_WIDE, rule=CLOSED_RULE)
         accounts = [each for each in holders if order.account or not is_segregated(books, place, each)]
         skipped = min({*holders} - {*accounts}, default=skipped)
         for account in accounts if is_exact else ():
@@ -203,12 +208,12 @@ def _reach(
             is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and require_asset(books, asset).flags & AssetFlag.CLOSED
             if not limits.admits_customers(asset, account):
                 if is_closed and is_record_date_held(books, place):
-                    raise Refused(Reason.ORDER_TOO_WIDE, rule=_CLOSED_RULE)
+                    raise Refused(Reason.ORDER_TOO_WIDE, rule=CLOSED_RULE)
                 take_free(books, place, order, asset, account, amount - loss, identifier)
                 begin_seizing(books, account, asset, order.target, loss)
                 return amount, None
             losses = in_proportion(dict(beneficiaries_of(books, account, asset)), loss) if is_closed else {}
-            notes = (Seized(order.entered_ms, account, account, units, who) for who, units in losses.items())
+            notes = (order.seized(account, account, units, who) for who, units in losses.items())
             note_seized(books, place, asset, notes)
         take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
@@ -226,7 +231,7 @@ def _reach(
             keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
         # What lies on the units stays; a controller who gets them himself holds them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
-        note_seized(books, place, asset, [Seized(order.entered_ms, account, order.target, amount)])
+        note_seized(books, place, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
         move(books, place, Movement(asset, account, spot, order.target, kept, amount, Cause.ORDER, Order.code, purpose))
         return amount, None

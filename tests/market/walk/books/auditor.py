@@ -89,7 +89,7 @@ class Auditor:
         self._pools = Pools(self.counts)
         self._votes = Votes(self.counts)
         self._rscoin = Reserve(self.counts)
-        self._reorganisations = Reorganisations(self.counts)
+        self._reorganisations = Reorganisations(self.counts, self._seizures)
         self._order = EventOrder(self.counts, self._reorganisations)
         self._item, self._awaited = None, None
         self._restrictions = Restrictions(self.counts)

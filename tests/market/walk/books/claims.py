@@ -15,7 +15,7 @@ from typing import NamedTuple
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AccountFlag, Holding
-from p2pledger.market.conditions.corporate_actions import payable, redeeming_action
+from p2pledger.market.conditions.corporate_actions import ActionRow, payable, redeeming_action
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow
 from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import OrderRow
@@ -165,7 +165,9 @@ class Claims:
             if now[key] == old and any(abs(gain) > slack[at] for at, gain in gains.items()):
                 yield f"a {key[0]} of {name(old[0].debtor)} stays in old units"
         for (order, account), spots in self.frozen.items():
-            if not books.row(OrderRow, order).stands_at(place.time_ms):
+            row, is_spin_off = books.row(OrderRow, order), self.outturns.terms.kind is Kind.SPIN_OFF
+            is_later = row.entered_ms >= books.row(ActionRow, ActionRow.key(self.outturns.terms.id)).record_ms
+            if not row.stands_at(place.time_ms) or (is_spin_off and is_later and row.takes and row.asset):
                 continue
             self.counts["reorganisations: followed, freeze"] += 1
             due = Counter({asset: sum(spots)})

@@ -41,6 +41,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.walk.books.claims import Claims
 from tests.market.walk.books.outturns import Outturns, drawn, is_mandatory
 from tests.market.walk.books.records import Block, Task, may_lack, name
+from tests.market.walk.books.seizures import Seizures
 
 FREE, SHARE, LOCKED, ENCUMBERED = range(4)
 """The sorts of positions, in the ledger's order. Free units include the customers' shares."""
@@ -85,6 +86,7 @@ class Reorganisations:
     """``ended`` has the events that ended in this block."""
 
     counts: Counter[str]
+    seizures: Seizures
     events: dict[bytes, Event] = field(default_factory=dict)
     ended: list[Event] = field(default_factory=list)
 
@@ -148,6 +150,9 @@ class Reorganisations:
             self.counts[f"reorganisations: stopped in step {was.step.name}"] += 1
             if event.is_funded:
                 yield "it lapsed after its commit point"
+        if was.step is Step.RESTATE and self.seizures.passed_back(task, terms, event.record_ms):
+            self.counts["reorganisations: spin-offs that were passed back after a seizure"] += 1
+            return
         if event.claims:
             yield from event.claims.task(task)
             if was.step is Step.FOLLOW and now.step is not Step.FOLLOW:

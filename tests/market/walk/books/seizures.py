@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from math import inf
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.tables import NOBODY
@@ -11,7 +12,10 @@ from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.conditions.custody import Beneficiary
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.reorganisations import Closure, Reorganised
+from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.holdings.movement import Cause, Movement
+from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
+from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.market.walk.books.outturns import Outturns
 from tests.market.walk.books.records import Block, Task
 
@@ -24,6 +28,7 @@ class _Taken(NamedTuple):
     units: int
     source: bytes
     target: bytes = b""
+    takes_all: bool = False
 
 
 class Seizures:
@@ -39,14 +44,25 @@ class Seizures:
                 more.subtract({each.target: each.units} if each.target else {})
         return more
 
+    def passed_back(self, task: Task, terms: AnnounceReorganisation, record_ms: int) -> bool:
+        """Return whether a task of a spin-off only returns its outturns from the targets of later orders."""
+        later = {(x.target, x.source) for x in self._taken if x.asset == terms.asset and x.order_ms >= record_ms}
+        routes = {(x.source, x.target) for x in task.movements if x.cause is not Cause.ORDER}
+        routes |= {(now.debtor, now.creditor) for _, _, now in task.changed(Obligation) if now}
+        return terms.kind is Kind.SPIN_OFF and bool(routes) and routes <= later
+
     def task(self, task: Task) -> None:
         self._taken += _taken_by(task.movements)
-        for _, _, done in task.changed(Reorganised):
+        for key, _, done in task.changed(Reorganised):
+            spun_off_ms = int.from_bytes(key[17:25], "big") if done.terms.kind is Kind.SPIN_OFF else inf
             outturns, asset = Outturns.of(done.terms, task.after, done.circulating), done.terms.asset
             old = [each for each in self._taken if each.asset == asset]
             self._taken = [each for each in self._taken if each.asset != asset]
             self._taken += [
-                x._replace(asset=new, units=n) for x in old for new, n in outturns.replacing(x.units).items()
+                x._replace(asset=new, units=n)
+                for x in old
+                for new, n in outturns.replacing(x.units).items()
+                if new == asset or x.takes_all or x.order_ms < spun_off_ms
             ]
 
     def block(self, block: Block) -> None:
@@ -60,4 +76,7 @@ class Seizures:
 
 def _taken_by(movements: Iterable[Movement]) -> list[_Taken]:
     ordered = (x for x in movements if x.cause is Cause.ORDER and x.purpose and isinstance(x.purpose.record, OrderRow))
-    return [_Taken(x.purpose.record.entered_ms, x.asset, x.amount, x.source, x.target) for x in ordered]
+    return [
+        _Taken(x.purpose.record.entered_ms, x.asset, x.amount, x.source, x.target, not x.purpose.record.asset)
+        for x in ordered
+    ]
