@@ -298,8 +298,8 @@ def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
     with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)
         books.encode_rows()
-        return
-    books.back_to(mark)
+        mark = books.mark()
+    books.back_to(mark)  # This undoes only an attempt that has failed.
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
