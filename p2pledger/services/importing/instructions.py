@@ -314,10 +314,11 @@ class Search:
         )
         if not flags:
             return ""
-        does = {SETTLED: "It has settled. To undo it by an opposite trade", PENDING: "To cancel it"}
+        does = {SETTLED: "The trade has settled. To undo it by an opposite trade", PENDING: "To cancel it"}
         instead = "" if trade.is_cancellation else " and enter this row instead"
         how = f"{does[booking.status]}{instead}" if booking.status in does else "It is cancelled. To enter this row"
-        return f"{'This row is an earlier version. ' * is_repeated}{how}, give {flags}"
+        stale = "This row is an earlier version, so the file may be out of date. " * is_repeated
+        return f"{stale}{how}, give {flags}"
 
     async def _plan(self, row: Row, trade: Trade, booking: _Booking, version: int) -> None:
         found, booked = booking.found, booking.trade

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from difflib import get_close_matches
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.typed_text import narrow
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS, TABLES
@@ -82,7 +82,7 @@ class Layout:
         """Yield a column and a cause for each header that is unknown, repeated or missing."""
         for at, (name, heading) in enumerate(zip(self.names, self.headings, strict=True)):
             if name and heading.meaning == UNDECIDED:
-                known = suggestion(name[:60], list(COLUMNS[self.table]))
+                known = _misspelt(name[:60], COLUMNS[self.table])
                 how = "leave it out with --ignore, or name it in a mapping"
                 yield name[:60], f"{self.table} have no such column; {how}. {known}"
             elif (first := self.places.get(heading.meaning, at)) != at:
@@ -118,6 +118,12 @@ class Layout:
             if any(each.meaning == "amount" and any(each.unit.currencies[:1]) for each in headings):
                 there.add("currency")
         return [name for name in needed if name not in there]
+
+
+def _misspelt(header: str, columns: Collection[str]) -> str:
+    """Suggest a column only for a typing error. A mere likeness misleads: ``Dealer`` is not ``seller``."""
+    near = get_close_matches(header.casefold(), columns, n=1, cutoff=0.8)
+    return f"Did you mean {near[0]}?" if near else f"Known: {', '.join(columns)}"
 
 
 def _columns(table: str, headings: Sequence[Heading]) -> dict[str, int]:

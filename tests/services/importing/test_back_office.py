@@ -93,6 +93,8 @@ CELLS = [
     ({"Gross Amount": "970.00"}, "Gross Amount: Amount gives the amount too"),
     ({"Settle Ccy": "USD"}, "Settle Ccy: Ccy gives the currency too"),
     ({"FX Rate": "1.2"}, "FX Rate: trades have no such column"),
+    ({"Dealer": "AB"}, "name it in a mapping. Known: reference, trade_date"),
+    (renamed("Qty", "Quantiy", "10"), "Did you mean quantity?"),
     ({"Amount": None, "Price": "98.011"}, "amount: trades need this column, or price_per"),
     ({"Security": "Osier 2031", "Trader": "AB", "#": "1", "Bemerkung": "x", "Yield %": "2.8"}, {}),
     ({"Lagerstelle": "ccdc"}, {"instrument": "XS9900000019@CCDC"}),

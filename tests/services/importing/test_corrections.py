@@ -72,7 +72,7 @@ def test_pending_trades_are_cancelled_and_rebooked(desk: Desk, monkeypatch, scan
     for rows in (second, [edited], [edited, *first[1:], *second]):
         assert steps(run(desk, *rows)) == []
     stale = run(desk, first[0] + ";amend")
-    assert "This row is an earlier version" in stale.problems[0].cause
+    assert "an earlier version, so the file may be out of date" in stale.problems[0].cause
     assert desk.transactions() == before
 
     assert steps(run(desk, trade("3", BO, ANN, 3, "7.00", days=3) + ";amend")) == [("3", "cancel rebook", "done")]
@@ -120,7 +120,7 @@ def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path,
         assert [each[1] for each in places(report)] == ([] if index else [3, 5])
         assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (6, 400))
         late = run(desk, trade("4", quantity=4) + ";cancel").problems[0].cause
-        assert ("It has settled" if index else "a later version of the trade may have retired") in late
+        assert ("The trade has settled" if index else "a later version of the trade may have retired") in late
 
 
 @SCANS
