@@ -7,9 +7,11 @@ import pytest
 
 from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.feature import Follower
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
+from tests.market.market_world import account
 from tests.market.walk import stage
-from tests.market.walk.episodes import custody, draw_episode, forward, reorganisation, repo
+from tests.market.walk.episodes import POOL, custody, draw_episode, forward, reorganisation, repo
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows
@@ -17,11 +19,11 @@ from tests.market.walk.walker import Walker, cached_rows
 _MAX_SEEDS = 40
 
 
-def play(business, kind, seed, tally=None):
+def play(business, kind, seed, tally=None, disturbances=()):
     """Play an episode until its security has been reorganised at the end of the first day."""
     walker = Walker.on("pos", SeededDice.of(seed), tally or Tally(), is_fast=True)
     if business is custody:
-        episode = draw_episode(walker.room, partial(custody, kind=kind), [])
+        episode = draw_episode(walker.room, partial(custody, kind=kind), disturbances)
     else:
         episode = draw_episode(walker.room, business, [partial(reorganisation, days=0, kind=kind)])
     episode.cues = [cue for cue in episode.cues if cue[0] < episode.at(0, 3)]
@@ -51,6 +53,23 @@ def test_each_kind_takes_effect_as_the_books_expect(kind):
 def test_the_books_expect_owed_rights_to_be_paid_for(business):
     for seed in range(6):
         play(business, Kind.EXERCISE, seed)
+
+
+def _seizure_in_a_stop(episode):
+    room, regulators = episode.room, (account("regulator"), account("court"))
+    episode.send(episode.at(0, -0.5), StopMarket(*regulators, room.salt(), episode.at(0, 0.5)))
+    terms = {"account": room.pick((*episode.parties, POOL)), "asset": episode.asset, "target": account("court")}
+    episode.send(episode.at(0, 0.1), Order(*regulators, room.salt(), Power.CLAWBACK, **terms))
+    episode.send(episode.at(0, 0.6))
+    episode.send(episode.at(0, 2))
+
+
+@pytest.mark.slow
+def test_the_books_expect_a_spin_off_to_stay_with_a_holder_whose_shares_are_seized_later():
+    tally = Tally()
+    for seed in range(6):
+        play(custody, Kind.SPIN_OFF, seed, tally, [_seizure_in_a_stop])
+    assert tally.others["reorganisations: spin-offs that were passed back after a seizure"]
 
 
 def _without_fractions(pay):
