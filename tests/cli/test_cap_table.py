@@ -152,3 +152,16 @@ def test_an_import_that_began_without_records_continues_without_them(tmp_path, m
             ocf.import_package_sync(package, cluster.directory, money=[CASH], progress=crash)
         report = ocf.import_package_sync(package, cluster.directory, money=[CASH])
         assert (report.is_complete, "TX_WARRANT_ISSUANCE" in str(report.omitted)) == (True, True)
+
+
+@pytest.mark.slow
+def test_vowel_signs_tell_stakeholders_apart(tmp_path):
+    names = "राम शर्मा", "रीमा शर्मा"
+
+    def renamed(items):
+        for item, name in zip(items["stakeholders"], names, strict=False):
+            item["name"] = {"legal_name": name}
+
+    with sync.Cluster(1, seed=7, processes=False) as cluster:
+        report = ocf.import_package_sync(lantern(tmp_path / "lantern", change=renamed), cluster.directory, money=[CASH])
+        assert (report.is_complete, report.parties["alice"], report.parties["bob"]) == (True, *names)

@@ -1,11 +1,16 @@
 """From rules version 6 on, vowel signs tell names apart, also from those that were registered before."""
 
+from dataclasses import replace
+
 import pytest
 
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind, owner_of
+from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.market.lookalikes import skeleton, spelling
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
-from tests.market.market_world import account, founded
+from p2pledger.primitives.names import account_named
+from p2pledger.primitives.policies import Policy
+from tests.market.market_world import World, account, founded, genesis, key
 
 RAM, RIMA = "राम शर्मा", "रीमा शर्मा"
 
@@ -49,3 +54,23 @@ def test_names_across_the_upgrade() -> None:
     world.refuse("looks_alike", *naming("three", RIMA))
     world.do(*naming("two", "Rima"))
     assert not [row for _, row in world.books.rows(Lookalike) if not row.text.isascii()]
+
+
+@pytest.mark.parametrize("first_rules", [5, 6])
+def test_both_founders_keep_their_names(first_rules: int) -> None:
+    founders = tuple(Member(name, Policy.of(key(name).public_key), ("investor",)) for name in (RAM, RIMA))
+    world = World(replace(genesis(), members=genesis().members + founders, rules=first_rules), rules_version=6)
+    stranger = world.open("csdc", "stranger")
+
+    def naming(party: bytes, signer: str, name: str) -> tuple:
+        return RegisterParty(account("csdc"), party, name, "", "IN", (RoleNumber.INVESTOR,)), "csdc", signer
+
+    for taken in (RAM, RIMA):
+        for name in (taken, f"{taken}."):
+            world.refuse("looks_alike", *naming(stranger, "stranger", name), rule=f"looks like {taken}")
+    world.do(*naming(stranger, "stranger", "रोमा शर्मा"))
+    world.do(*naming(account_named(RAM), RAM, "Ram"))
+    world.refuse("looks_alike", *naming(stranger, "stranger", RIMA))
+    world.do(*naming(account_named(RIMA), RIMA, RIMA))
+    world.do(*naming(account_named(RIMA), RIMA, "Rima"))
+    world.do(*naming(stranger, "stranger", RIMA))

@@ -28,11 +28,14 @@ class Chainspec:
     """The genesis, if it has restarts."""
     genesis_hash: bytes = field(default=b"", repr=False, compare=False)
     """The hash of the founding genesis, by which other ledgers name this one."""
+    founders: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """The names of that genesis's members."""
 
     @classmethod
     def of(cls, genesis: Genesis, faults: Faults = NO_FAULTS) -> Chainspec:
         constants = genesis.engine, genesis.time_ms, genesis.parameters, genesis.network_id
-        return cls(*constants, faults, genesis.profile, genesis if genesis.restarts else None, genesis.founding.hash)
+        founding = genesis.founding.hash, tuple(member.name for member in genesis.founding.members)
+        return cls(*constants, faults, genesis.profile, genesis if genesis.restarts else None, *founding)
 
     def epoch_of(self, height: int) -> int:
         """The epoch of simplex in which a height lies: epoch e holds the heights e L + 1 .. (e + 1) L."""

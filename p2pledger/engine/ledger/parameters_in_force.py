@@ -147,7 +147,7 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
         return spec
     parameters = in_force(state)[0]
     constants = spec.engine, spec.genesis_time_ms, parameters, spec.network_id
-    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, spec.genesis_hash)
+    return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, spec.genesis_hash, spec.founders)
 
 
 def block_gas(spec: Chainspec, terms: CapacityTerms) -> int:

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import lru_cache
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import Table, TableRow
+from p2pledger.engine.ledger.rule import BlockContext, Refused
+from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
 from p2pledger.primitives.market.lookalikes import name_keys, spelling
+from p2pledger.primitives.names import account_named
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct", "take_name"]
+__all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct", "require_unlike_founders", "take_name"]
 
 
 class NameKind(IntEnum):
@@ -62,6 +64,28 @@ def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rule
     row = books.row(Lookalike, _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version)))
     if row is not None and row.owner != owner:
         raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {_owner_text(row)}")
+
+
+def require_unlike_founders(books: Books, place: BlockContext, name: str, owner: bytes) -> None:
+    """``looks_alike`` if a founder bears a name of this spelling.
+
+    A genesis before rules version 6 has one row for all founders whose names differ only in vowel signs.
+    """
+    *spelled, _ = name_keys(NameKind.PARTY, name)
+    if not spelled or not place.has(Gate.VOWEL_SIGNS) or owner_of(books, NameKind.PARTY, name) == owner:
+        return
+    for founder in _by_key(place.spec.founders).get(spelled[0], ()):
+        party = books.row(Party, account := account_named(founder))
+        if account != owner and party is not None and party.name == founder:
+            raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {founder}")
+
+
+@lru_cache(8)
+def _by_key(names: tuple[str, ...]) -> dict[bytes, list[str]]:
+    found: dict[bytes, list[str]] = {}
+    for name in names:
+        found.setdefault(name_keys(NameKind.PARTY, name)[0], []).append(name)
+    return found
 
 
 def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:

@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.rules_in_force import RulesRow, newest_and_earliest
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.lookalikes import require_unlike_founders
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, party_named, powers_need_votes
 from p2pledger.market.conditions.rulebook import ARTICLES, ArticleRow
@@ -40,6 +41,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import CONSTITUTION, Change, Question
 from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.market.parties import Effect, Role, SetPermission
+from p2pledger.primitives.names import account_named
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.primitives.text.dates import DAY_MS
@@ -156,6 +158,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
     """The changes that are in force at once, each by itself."""
     match change:
         case to.AdmitMember():
+            require_unlike_founders(books, place, change.name, account_named(change.name))
             members.admit_member(books, change, place.height, place.rules_version)
         case to.SetRoles():
             members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))

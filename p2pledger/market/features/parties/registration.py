@@ -11,7 +11,14 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_ac
 from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Party
 from p2pledger.market.conditions import holders, orders, permissions
 from p2pledger.market.conditions.account_counts import count_accounts
-from p2pledger.market.conditions.lookalikes import NameKind, free_name, owner_of, require_distinct, take_name
+from p2pledger.market.conditions.lookalikes import (
+    NameKind,
+    free_name,
+    owner_of,
+    require_distinct,
+    require_unlike_founders,
+    take_name,
+)
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.conditions.parties import (
     MOST_ACCOUNTS,
@@ -108,6 +115,7 @@ class RegisterPartyRule:
         if not is_operator and not changed <= GRANTED_BY_DEPOSITORIES:
             raise Refused(Reason.BAD_PARTY, rule="roles that this sponsor cannot give")
         require_distinct(books, NameKind.PARTY, name, party, place.rules_version)
+        require_unlike_founders(books, place, name, party)
         if present is not None:
             free_name(books, NameKind.PARTY, present.name, party)
             if present.lei:
