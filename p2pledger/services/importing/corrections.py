@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from itertools import islice
 from typing import Final
 
 from p2pledger.client.api.client import Outcome, Refused
 from p2pledger.primitives.chain.transactions import Operation
-from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
+from p2pledger.primitives.market.instructions import Cancel, Instruct, SetHold, Settle
 from p2pledger.services.importing.booking import Plan, Trade, reference_salt
 from p2pledger.services.importing.instructions import CANCELLED, PENDING
 from p2pledger.services.importing.market import Market, Position
@@ -85,13 +86,18 @@ class Corrections:
                 staging.mark(row, State.WAITING)
 
     async def _withdraw_drafts(self, sender: Sender, unstopped: set[object]) -> None:
-        """Withdraw the drafts of cancelled trades, and those that have a row's reference in another spelling."""
+        """Withdraw the drafts of cancelled trades, and those that have a row's reference in another spelling.
+
+        The other side may have drafted a trade as it was before its correction. That draft is declined.
+        """
         for row in self._staging.rows("trades", State.PRESENT, State.NEW):
             trade = Trade(*row.data)
             salts = set(map(reference_salt, trade.spellings())) - {trade.salt}
             try:
                 for salt in (*salts, *[trade.salt] * trade.is_cancellation):
                     await sender.withdraw(row, salt)
+                for salt in (*salts, trade.salt) if trade.action else ():
+                    await sender.decline(row, salt, partial(_is_outdated, trade, salt))
             except Refused:
                 self._staging.fail(row, "", "its draft was answered just now. Run the import again")
                 unstopped.update(_likeness(trade))
@@ -125,6 +131,14 @@ class Corrections:
             state = "planned" if state == "done" and not is_sent else state
             found.append(Correction(plan.booked.reference, tuple(filter(None, steps)), plan.was, state))
         return tuple(reversed(found))
+
+
+def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
+    """Whether an operation is the first booking of a trade that a row corrects. Others use the same references."""
+    if not isinstance(operation, Instruct) or operation.salt != salt:
+        return False
+    is_its = operation.by == trade.seller or (operation.by, operation.counterparty) == (trade.buyer, trade.seller)
+    return is_its and (trade.is_cancellation or operation != trade.instruct())
 
 
 def _likeness(trade: Trade) -> tuple[object, object]:

@@ -59,6 +59,7 @@ class Market:
         self.keypairs = {keypair.public_key: keypair for keypair in remote.consortium.member_keys.values()}
         self._signing: dict[bytes, tuple[Keypair, ...]] = {}
         self._by_code: defaultdict[str, list[bytes]] = defaultdict(list)
+        self._is_readable: dict[bytes, bool] = {}
         self._suggestions: dict[str, str] = {}
         self._cash_markets: list[str] = []
         self.on_unknown: Callable[[str, str], None] = lambda kind, name: None
@@ -184,6 +185,20 @@ class Market:
             keeper,
             self.assets[asset].issuer,
         )
+
+    async def sees_trades(self, account: bytes, asset: bytes) -> bool:
+        """Whether this session surely sees an account's trades in an asset, so that one it does not find is absent."""
+        if account in self.absent or asset in self.absent or self.may_read(account, asset):
+            return True
+        if account not in self._is_readable:
+            try:  # Unlike a list of trades, this view refuses a reader who is not entitled.
+                await self.client.posted_drafts(account, after=b"\xff" * 32)
+                self._is_readable[account] = True
+            except RequestFailed as error:
+                if error.code not in ("not_entitled", "unknown_view"):
+                    raise
+                self._is_readable[account] = False
+        return self._is_readable[account]
 
     async def holdings(self, accounts: Collection[bytes]) -> dict[Position, tuple[int, int]]:
         """Return the free and the other units of all readable holdings of these accounts.

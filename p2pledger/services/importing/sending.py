@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from hashlib import sha256
 from typing import Final, NamedTuple
 
@@ -18,7 +19,7 @@ import trio
 
 from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.market.features.drafts.rules import MOST_OPEN
-from p2pledger.primitives.chain.transactions import Operation, Transaction
+from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encoded
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
@@ -30,6 +31,7 @@ from p2pledger.services.importing.staging import Row, Staging, State
 
 DRAFT_DAYS: Final = 7
 _WITHDRAWN: Final = "replaced by a later import"
+_CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
 """Of a transaction that expires before a block takes it."""
 
@@ -62,12 +64,13 @@ class Sender:
     def __init__(self, market: Market, staging: Staging, *, is_dry_run: bool, timeout_s: float) -> None:
         self._market, self._staging, self.is_dry_run, self._timeout_s = market, staging, is_dry_run, timeout_s
         self._posted: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
+        self._asked: defaultdict[bytes, list[DraftLine]] = defaultdict(list)
         self._open: defaultdict[bytes, int] = defaultdict(int)
         self.drafts: dict[str, tuple[str, ...]] = {}
         """The open drafts of the rows, with who has yet to sign."""
 
     async def load(self) -> None:
-        """Read the drafts that the parties here have posted."""
+        """Read the drafts that the parties here have posted, and the trades that others ask them to sign."""
         for account in self._market.own:
             after = b""
             while True:
@@ -81,6 +84,9 @@ class Sender:
                     if line.by == account and line.status in ("open", "declined"):
                         self._posted[bytes.fromhex(line.salt)].append(line)
                         self._open[account] += line.status == "open"
+                    elif line.status == "open" and line.about[0] == "instruct" and account in line.missing:
+                        if line.by not in self._market.own:
+                            self._asked[bytes.fromhex(line.salt)].append(replace(line, missing=(account,)))
                 if not (after := page.next):
                     break
 
@@ -185,8 +191,8 @@ class Sender:
 
     @property
     def has_drafts(self) -> bool:
-        """Whether earlier runs have left drafts that no row has taken up yet."""
-        return bool(self._posted)
+        """Whether earlier runs have left drafts that no row has taken up yet, or others have posted some."""
+        return bool(self._posted or self._asked)
 
     def has_draft(self, salt: bytes) -> bool:
         """Whether an earlier run has posted a draft for a row, which is open or was declined."""
@@ -196,6 +202,13 @@ class Sender:
         """Decline the open drafts of a row. Raises ``Refused`` if that is too late."""
         for line in self._posted.pop(salt, ()):
             await self._withdraw(Job(row, salt, (), ()), line)
+
+    async def decline(self, row: Row, salt: bytes, is_wrong: Callable[[Operation], bool]) -> None:
+        """Decline the drafts of others that begin with a wrong operation. Raises ``Refused`` if that is too late."""
+        for line in {line.id: line for line in self._asked.pop(salt, ())}.values():
+            if is_wrong(decode_operation(bytes.fromhex(line.operations[0]))):
+                job = Job(row, salt, (DeclineDraft(line.id, line.missing[0], _CORRECTED),), line.missing)
+                await self._deliver(self._sign([job]), lambda _, outcome: outcome.check())
 
     async def _withdraw(self, job: Job, line: DraftLine) -> None:
         """Decline a row's outdated draft, so that nobody can complete both. Raises ``Refused`` if that is too late."""

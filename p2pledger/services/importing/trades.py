@@ -131,11 +131,14 @@ class Trades:
 
         Also refuse the corrections of trades that it does not have, and that no draft is to enter.
         """
-        staging = self._staging
+        staging, sees = self._staging, self._market.sees_trades
 
         async def check(row: Row) -> None:
             trade = Trade(*row.data)
             is_absent = bool(trade.action) and not staging.has_plan(row)
+            if is_absent and not (await sees(trade.seller, trade.asset) or await sees(trade.buyer, trade.asset)):
+                hint = "Import the correction in the directory of one of its sides, or of their custodian"
+                raise BadCell("reference", f"this closed network may hide the trade from you. {hint}")
             if is_absent and trade.needs_original and not has_draft(trade.salt):
                 day = f" of {day_text(trade.trade_day)}" * self._options.is_daily
                 what = f"the ledger has no trade {trade.reference}{day} to {trade.action}"

@@ -1,9 +1,12 @@
 """Corrected files on running clusters: a trade and its correction never both settle, and nothing enters twice."""
 
 import json
+import shutil
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from openpyxl import Workbook
@@ -11,9 +14,25 @@ from typer.testing import CliRunner
 
 from p2pledger import KeyFile
 from p2pledger.cli.app import app
+from p2pledger.client.api.client import Client, Refused
+from p2pledger.client.light.client import LightClient
+from p2pledger.primitives.names import account_named
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync
 from tests.services.importing.test_back_office import with_part
-from tests.services.importing.test_import import ANN, BO, BOND, HEADERS, TODAY, Desk, desk, places, started, trade
+from tests.services.importing.test_import import (
+    ANN,
+    BO,
+    BOND,
+    HEADERS,
+    MARKET,
+    TODAY,
+    Desk,
+    desk,
+    places,
+    started,
+    trade,
+)
+from tests.services.venues.files import directory_of
 
 __all__ = ["desk"]
 pytestmark = pytest.mark.slow
@@ -172,6 +191,112 @@ def test_a_correction_that_needs_another_key_holds_the_trade_until_it_is_signed(
     assert desk.holdings(BO) == (2, 450)
 
 
+ONE, TWO = "broker-1", "broker-2"
+
+
+def deal(reference: str, quantity: int, seller: str = ONE, buyer: str = TWO) -> str:
+    return trade(reference, seller, buyer, quantity, days=2)
+
+
+def offices(desk: Desk, *, is_closed: bool) -> list[Desk]:
+    """Return a desk for each broker, which has only that broker's key. Each starts with 100 bonds."""
+    desk.run(holdings=[*MARKET["holdings"], f"{ONE};{BOND};100", f"{TWO};{BOND};100"]).check()
+    if is_closed:
+        assert (
+            CliRunner().invoke(app, ["network", "readers", "close", "-d", str(desk.cluster.directory)]).exit_code == 0
+        )
+    homes = [directory_of(desk.cluster, desk.folder / who, who) for who in (ONE, TWO)]
+    for home in homes:
+        (home / "nodes").unlink()  # A node's key reads everything.
+    return [Desk(SimpleNamespace(directory=home), home) for home in homes]
+
+
+def sign_everything(desk: Desk) -> None:
+    """Each broker signs whatever waits for it, as the import advises."""
+    with desk.ledger() as ledger:
+        for who in (TWO, ONE):
+            account = account_named(who)
+            for line in ledger.portal.call(ledger.inner.client.posted_drafts, account).statement.lines:
+                if line.status == "open" and account in line.missing:
+                    with suppress(Refused):  # The other side's draft of the same step came first.
+                        ledger.sign_posted(line.id.hex(), by=who)
+
+
+def bonds_at_the_end(desk: Desk) -> Decimal:
+    desk.cluster.advance(timedelta(3))
+    with desk.ledger() as ledger:
+        for _ in range(2):
+            ledger.transfer(ONE, TWO, "CNY@ICBC", 1).check()
+    return desk.holdings(TWO)[0]
+
+
+CORRECTED = [
+    deal("1", 1) + ";amend",
+    deal("2A", 2) + ";;2",
+    deal("3", 40) + ";cancel",
+    deal("3A", 4),
+    deal("4", 3, TWO, ONE) + ";amend",
+]
+"""Broker 2 gets 1 + 2 + 4 - 3 bonds. Any wrong trade would bring it 10 or more."""
+
+
+@pytest.mark.parametrize(
+    ("is_closed", "is_entered", "by_both"),
+    [(True, True, True), (False, True, False), (False, False, True), (True, False, False)],
+)
+def test_each_side_imports_with_its_own_key(desk: Desk, is_closed: bool, is_entered: bool, by_both: bool) -> None:
+    sides = offices(desk, is_closed=is_closed)
+    for side in sides:
+        run(side, deal("1", 10), deal("2", 20), deal("3", 40), deal("4", 15)).check()
+    if is_entered:
+        sign_everything(desk)
+    for side in sides[: 1 + by_both] * 2:
+        assert not run(side, *CORRECTED).check().is_complete
+    sign_everything(desk)
+    for side in sides:
+        assert run(side, *CORRECTED).check().is_complete
+    assert bonds_at_the_end(desk) == 104
+
+
+@pytest.mark.parametrize(("sent", "has_both_keys"), [(3, True), (1, False), (5, False)])
+def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int, has_both_keys: bool) -> None:
+    side = (offices(desk, is_closed=False)[0], desk)[has_both_keys]
+    run(desk, deal("1", 10), deal("2", 20), deal("3", 40), deal("4", 15)).check()
+    submit, left = Client.submit_and_wait, sent
+
+    async def submit_some(client, transactions, **options):
+        nonlocal left
+        left, taken = left - len(transactions), transactions[:left]
+        outcomes = await submit(client, taken, **options)
+        if left <= 0:
+            raise InterruptedError
+        return outcomes
+
+    with (
+        monkeypatch.context() as patch,
+        pytest.RaisesGroup(InterruptedError, allow_unwrapped=True, flatten_subgroups=True),
+    ):
+        patch.setattr(Client, "submit_and_wait", submit_some)
+        run(side, *CORRECTED)
+    run(side, *CORRECTED).check()
+    sign_everything(desk)
+    assert run(side, *CORRECTED).check().is_complete
+    assert bonds_at_the_end(desk) == 104
+
+
+def test_a_correction_of_a_trade_that_a_closed_network_hides_is_refused(desk: Desk) -> None:
+    agent = offices(desk, is_closed=True)[0]  # It signs for two customers, but connects as broker 1.
+    for path in desk.cluster.directory.glob("keys/*"):
+        if KeyFile.load(path).name in (ANN, BO):
+            shutil.copy(path, agent.folder / "keys")
+    run(agent, trade("1", days=2), trade("2", days=2)).check()
+    before = desk.transactions()
+    report = run(agent, trade("1", days=2) + ";cancelled", trade("1A", days=2), trade("2", BO, ANN, days=2) + ";amend")
+    assert [(each.row, "closed network" in each.cause) for each in report.problems] == [(2, True), (4, True)]
+    assert desk.transactions() == before
+    assert run(agent, deal("5", 1) + ";cancelled").check().is_complete, "it would see a trade of its own"
+
+
 @SCANS
 def test_references_that_restart_each_day(desk: Desk, monkeypatch, scans: bool) -> None:
     prepare(desk, monkeypatch, scans=scans)
@@ -229,6 +354,11 @@ def test_pence_are_paid_as_pounds_and_vowel_signs_make_names(desk: Desk) -> None
     assert desk.run(**tables).check().tables["parties"] == Counts(present=4)
     with desk.ledger() as ledger:
         assert [ledger.holdings(each)["GBP@ICBC"] for each in (ram, rima)] == [Decimal("980.11"), Decimal("19.89")]
+        client, light = ledger.inner.client, LightClient(desk.cluster.genesis)
+        listed = {line.name: line.account for line in ledger.portal.call(client.directory).statement.lines}
+        for name in (ram, rima, "สมศรี", "สมศิริ"):
+            assert ledger.portal.call(light.account, client, name) == listed[name]
+        assert ledger.portal.call(light.account, client, "रोमा शर्मा") not in listed.values()
 
 
 def english(path: Path, day: date, trades: list[tuple]) -> None:
