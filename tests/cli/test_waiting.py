@@ -54,6 +54,21 @@ def test_each_step_says_for_whom_it_waits(p2pledger, tmp_path) -> None:
         assert waits(f"{cancel} broker-2") == []
 
         assert waits("instruction allow-partial --account broker-1 --on on")
+        quoted = f"--security {BOND} --money {CASH} --quantity 10 --expires-ms 30m"
+        assert waits(f"market board indicate --by broker-1 --side buy {quoted}") == [ALWAYS["post_indication"]]
+        request = json.loads(run(f"market board request --by broker-1 --side buy {quoted} --dealers broker-2 --json"))
+        answer = f"--answers {request['object']} --side sell --price 100 {quoted}"
+        quote = json.loads(run(f"market board quote --by broker-2 {answer} --json"))
+        assert [each["waits_for"][0].partition(":")[0] for each in (request, quote)] == [
+            *("the dealers' quotes", "the other side")
+        ]
+        accepted = f"--quote {quote['object']} --security {BOND} --quantity 10"
+        assert waits(f"market board accept --by broker-1 {accepted}") == []
+        offer = f"--gives {BOND} --gives-amount 1 --takes {CASH} --takes-amount 99 --lots 1 --expires-ms 30m"
+        assert waits(f"market offer place --by broker-1 {offer}")[0].startswith("a taker")
+        assert waits(f"market offer place --by broker-1 {offer} --simulate") == []
+        escrow = f"--asset {CASH} --amount 1 --beneficiary broker-2 --after-ms 10m --expires-ms 30m"
+        assert waits(f"account escrow open --account broker-1 {escrow}")[0].startswith("its fulfilment")
         assert waits(f"tx transfer broker-1 broker-2 {CASH} 1") == []
 
 

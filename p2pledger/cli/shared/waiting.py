@@ -28,7 +28,7 @@ ALWAYS: Final[Mapping[str, str]] = {
     "earmark": "the other ledger's vote, and a relayer to bring it",
     "refuse_trade": "a relayer: until it brings the refusal, the other ledger's earmarks stay",
     "issue_rscoin": "the central bank: its next period turns the money into a note",
-    "close_pool": "the holders: the pool closes once its last unit has left",
+    "close_pool": "any remaining holders: the pool closes once its last unit has left",
 }
 """By the name of an operation that never has its whole effect alone: what it waits for."""
 
