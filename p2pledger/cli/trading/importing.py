@@ -6,6 +6,7 @@ import json
 import re
 import sys
 import time
+from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -69,7 +70,9 @@ def import_files(
     ] = "",
     hidden: Annotated[
         str,
-        typer.Option("--hidden", metavar="read|skip", help="What to do with hidden sheets, and hidden or struck rows."),
+        typer.Option(
+            "--hidden", metavar="read|skip", help="Hidden sheets and struck rows; skip also drops hidden rows."
+        ),
     ] = "",
     correct: Annotated[
         bool, typer.Option("--correct", help="Cancel and rebook each trade whose row has changed.")
@@ -168,7 +171,7 @@ def _show(files: list[Path], format: Format) -> None:
     from p2pledger.services import importing
 
     is_valid = True
-    for found in importing.read_rows(files, format):
+    for found in importing.read_rows(files, format, on_sheet=lambda sheet: _print_unseen(sheet, say)):
         if isinstance(found, importing.Problem):
             is_valid = False
             say(str(found))
@@ -178,13 +181,19 @@ def _show(files: list[Path], format: Format) -> None:
         raise SystemExit(ExitCode.USAGE)
 
 
-def _print_sheet(sheet: Sheet, *, in_full: bool) -> None:
-    """Print what a dry run has read. Any other run names only what it has left out."""
-    name = f"{sheet.file}, sheet {sheet.sheet}" if sheet.sheet else sheet.file
-    if not in_full or not sheet.table:
-        if sheet.left_out:
-            (print if in_full else say)(visible(f"{name}: left out: {'; '.join(sheet.left_out)}"))
-        return
+def _name(sheet: Sheet) -> str:
+    return f"{sheet.file}, sheet {sheet.sheet}" if sheet.sheet else sheet.file
+
+
+def _print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "") -> None:
+    """Name where the import differs from what a spreadsheet shows."""
+    for title, lines in (("left out", "; ".join(sheet.left_out)), ("hidden, but read", sheet.hidden_rows)):
+        if lines:
+            write(visible(f"{heading or f'{_name(sheet)}: '}{title}: {lines}"))
+
+
+def _print_sheet(sheet: Sheet) -> None:
+    """Print what a dry run has read."""
     read, others = [], dict[str, list[str]]()
     titles = {"describes": "only describe", "charge": "must be zero", "ignore": "ignored", "?": "not known"}
     for header, meaning in sheet.columns.items():
@@ -196,15 +205,20 @@ def _print_sheet(sheet: Sheet, *, in_full: bool) -> None:
     totals = [re.sub(r"(\.\d)$", r"\g<1>0", f"{total:,f}") + f" {asset}" for asset, total in sheet.totals.items()]
     if more := len(totals[_MAX_TOTALS_SHOWN:]):
         totals[_MAX_TOTALS_SHOWN:] = [f"{more:,} more in --json"]
-    print(visible(f"{name}: {counted(sheet.rows, 'row')} of {sheet.table} below the header in row {sheet.header_row}"))
-    for title, items in {"columns": read, **others, "totals": totals, "left out": sheet.left_out}.items():
+    rows = f"{counted(sheet.rows, 'row')} of {sheet.table} below the header in row {sheet.header_row}"
+    print(visible(f"{_name(sheet)}: {rows}"))
+    for title, items in {"columns": read, **others, "totals": totals}.items():
         if items:
             print(visible(f"  {title}: {'; '.join(items)}"))
+    _print_unseen(sheet, print, "  ")
 
 
 def _print(report: Report) -> None:
     for sheet in report.sheets:
-        _print_sheet(sheet, in_full=report.is_dry_run)
+        if report.is_dry_run and sheet.table:
+            _print_sheet(sheet)
+        else:
+            _print_unseen(sheet, print if report.is_dry_run else say)
     if not report.is_valid:
         sys.stdout.flush()
         say(f"{counted(report.problem_count, 'problem')}; nothing was sent")

@@ -129,7 +129,7 @@ _SETTINGS: Final = (
     ("dates", '"dmy"', "or mdy or ymd, where 01/02/26 is ambiguous"),
     ("encoding", '"gb18030"', "of CSV files that are not Unicode"),
     ("zone", '"Europe/London"', "in which timestamps become dates"),
-    ("hidden", '"skip"', "or read: hidden sheets, and hidden or struck-through rows"),
+    ("hidden", '"skip"', "or read: hidden sheets and struck-through rows; skip also leaves out hidden rows"),
     ("references", '"daily"', "if references restart on each trade date; or unique"),
     ("signed", "true", "if a sale has a negative quantity"),
     ("price_per", "100", "or 1: the units that a price is for, in a file without amounts"),

@@ -11,7 +11,7 @@ import codecs
 import io
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -41,13 +41,17 @@ _MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 
 
-def read_rows(files: Files, format: Format | None = None) -> Iterator[tuple[str, dict[str, str]] | Problem]:
+def read_rows(
+    files: Files, format: Format | None = None, *, on_sheet: Callable[[Sheet], None] = lambda sheet: None
+) -> Iterator[tuple[str, dict[str, str]] | Problem]:
     """Yield each readable row as its table and its cells, and then each problem. No ledger is asked.
 
-    A trade has ``action`` and ``replaces`` only if it is a correction.
+    A trade has ``action`` and ``replaces`` only if it is a correction. ``on_sheet`` first gets what was read.
     """
     with Staging() as staging:
         stage(staging, files, format or Format(), lambda *_: None)
+        for sheet in staging.sheets:
+            on_sheet(sheet)
         for table, columns in TABLES.items():
             for row in staging.rows(table, State.NEW):
                 cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
@@ -196,7 +200,8 @@ class _Reader:
             table.read(texts, header, rows, self._on_page)
         names = tuple(name for span in hidden for name in layout.names[span.start : span.stop] if name)
         found = layout.table, header, table.count, layout.meanings(), names, tuple(layout.missing), table.totals
-        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, tuple(table.left_out)))
+        lines = tuple(table.left_out), str(table.hidden_rows)
+        self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, *found, *lines))
 
     def _on_page(self) -> None:
         self._count += PAGE

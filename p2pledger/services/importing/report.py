@@ -65,6 +65,7 @@ class Sheet:
     ``columns`` maps each header to its column, or to ``describes``, ``charge``, ``ignore`` or, if it is not known,
     ``?``. ``totals`` has the trades' amounts by currency, without cancellations; or the holdings by instrument.
     ``left_out`` names the lines that are no rows of the table, or says why the whole sheet is none.
+    ``hidden_rows`` names the hidden and filtered rows that were read.
     """
 
     file: str
@@ -77,6 +78,7 @@ class Sheet:
     missing: tuple[str, ...] = ()
     totals: Mapping[str, Decimal] = field(default_factory=dict)
     left_out: tuple[str, ...] = ()
+    hidden_rows: str = ""
 
 
 @dataclass(frozen=True, slots=True)

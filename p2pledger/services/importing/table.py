@@ -36,6 +36,7 @@ from p2pledger.services.importing.vocabulary import (
     key_of,
     unit_of,
 )
+from p2pledger.services.importing.workbook import HIDDEN
 
 Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
 """Each with its line, and with a word such as ``hidden`` if its sender may not have meant it."""
@@ -60,6 +61,23 @@ class _Group(NamedTuple):
     is_negative: bool
 
 
+class _Lines:
+    """Counts lines, and names the first few."""
+
+    def __init__(self) -> None:
+        self._first, self._count = list[str](), 0
+
+    def add(self, line: int) -> None:
+        self._count += 1
+        if self._count <= _MAX_LISTED_LINES:
+            self._first.append(str(line))
+
+    def __str__(self) -> str:
+        more = self._count - len(self._first)
+        named = f"row{'s' * (self._count > 1)} {', '.join(self._first)}" * bool(self._count)
+        return named + f" and {more:,} more" * bool(more)
+
+
 class TableReader:
     """After ``read``: ``count`` has the rows, ``totals`` their sums, and ``left_out`` names the other lines."""
 
@@ -74,8 +92,8 @@ class TableReader:
         self._summed = "amount" if self._table == "trades" else "quantity"
         self._sums: defaultdict[tuple[str, int, str, bool, bool], Decimal] = defaultdict(Decimal)
         self._stated: list[tuple[int, Cell]] = []
-        self._lines: defaultdict[str, list[int]] = defaultdict(list)
-        self._counts: defaultdict[str, int] = defaultdict(int)
+        self._left_out: defaultdict[str, _Lines] = defaultdict(_Lines)
+        self.hidden_rows = _Lines()
         stated = {*layout.places, *format.defaults}
         self._lacks_action = layout.table == "trades" and stated.isdisjoint(("action", "status", "cancelled"))
         self._is_whole = True
@@ -92,11 +110,7 @@ class TableReader:
 
     @property
     def left_out(self) -> list[str]:
-        found = []
-        for what, lines in self._lines.items():
-            more = f" and {self._counts[what] - len(lines):,} more" * (self._counts[what] > len(lines))
-            found.append(f"{what}: row{'s' * (len(lines) > 1)} {', '.join(map(str, lines))}{more}")
-        return found
+        return [f"{what}: {lines}" for what, lines in self._left_out.items()]
 
     def read(self, titles: Iterable[tuple[int, str]], header: int, rows: Rows, on_page: Callable[[], None]) -> None:
         """``titles``: the texts above the header, each with its line; the sheet's name has line 0."""
@@ -111,9 +125,7 @@ class TableReader:
         self._staging.problem(self._source, line, column, cause)
 
     def _leave_out(self, what: str, line: int) -> None:
-        self._counts[what] += 1
-        if self._counts[what] <= _MAX_LISTED_LINES:
-            self._lines[what].append(line)
+        self._left_out[what].add(line)
 
     def _check_remark(self, line: int, text: str) -> None:
         if key_of(text) in self._ignored:
@@ -166,12 +178,14 @@ class TableReader:
             if cells[0] == names[places[0]] and all(_at(row, at) == name for at, name in enumerate(names)):
                 self._leave_out("repeated header", line)
                 continue
-            if state and self._format.hidden != "read":
-                if self._format.hidden:
-                    self._leave_out(state, line)
-                    self._is_whole = False
-                else:
-                    self._problem(line, "", f"the row is {state}. Give --hidden read or --hidden skip")
+            if state and self._format.hidden == "skip":
+                self._leave_out(state, line)
+                self._is_whole = False
+                continue
+            if state == HIDDEN:
+                self.hidden_rows.add(line)
+            elif state:
+                self._problem(line, "", f"the row is {state}. Give --hidden read or --hidden skip")
                 continue
             for at, text in notes:
                 cause = f"{text[:60]!r} stands between rows, and may change their meaning. Leave it out with --ignore"

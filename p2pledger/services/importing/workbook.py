@@ -44,6 +44,7 @@ _LOCAL_DATE_FORMATS: Final = frozenset((*range(27, 37), *range(50, 59), *range(7
 """The built-in dates and times of Chinese, Japanese, Korean and Thai Excel (18.8.30), which openpyxl does not know."""
 _FORMAT_PART: Final = re.compile(r'"([^"]*)"|\\(.)|!(.)|\[\$([^\]-]*)[^\]]*\]|\[[^\]]*\]|[_*].|General|E[+-]|(.)', re.I)
 _TRUE: Final = ("1", "true")
+HIDDEN: Final = "hidden"
 _STRUCK: Final = "it is struck through, in whole or in part"
 _STRUCK_TEXT: Final = "\0"
 """Stands for a shared string with a struck part. XML has no such character."""
@@ -251,7 +252,7 @@ def _rows(
             row: list[Cell] = [""] * max((cell["column"] for cell in cells), default=0)
             for cell in cells:
                 row[cell["column"] - 1] = _cell(cell["value"], book.labels.get(cell["style_id"], ""))
-            state = "hidden" * _is_hidden(element, "ht")
+            state = HIDDEN * _is_hidden(element, "ht")
             if next(element.iter(_FORMULA), None) is not None or _has_struck_run(element):
                 for cell, child in zip(cells, element, strict=True):
                     if why := _STRUCK * _has_struck_run(child) or _doubt(child, cell, book.calculation):
@@ -260,7 +261,7 @@ def _rows(
                 filled = [cell for cell in cells if row[cell["column"] - 1]]
                 struck = [cell["column"] - 1 for cell in filled if cell["style_id"] in book.struck]
                 if 2 * len(struck) > len(filled):  # A remark beside it is often left standing.
-                    state = state or "struck through"
+                    state = "struck through"
                 else:
                     row = [("fault", _STRUCK) if at in struck else cell for at, cell in enumerate(row)]
             for above in range(previous, number):  # The file may omit empty rows.

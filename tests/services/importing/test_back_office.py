@@ -10,7 +10,9 @@ from openpyxl import Workbook
 from openpyxl.cell.rich_text import CellRichText, TextBlock
 from openpyxl.cell.text import InlineFont
 from openpyxl.styles import Font
+from typer.testing import CliRunner
 
+from p2pledger.cli.app import app
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.importing import Format, Problem, read_rows, vocabulary
 from p2pledger.services.importing.columns import COLUMNS
@@ -267,15 +269,18 @@ def saved(book: Workbook, folder: Path, **format) -> list:
     return list(read_rows(folder / "t.xlsx", Format(**format)))
 
 
-@pytest.mark.parametrize("how", ["hidden sheet", "veryHidden sheet", "hidden row", "flat row", "struck row"])
-def test_hidden_trades_enter_only_if_the_user_says_so(tmp_path: Path, how: str) -> None:
+@pytest.mark.parametrize(
+    "how", ["hidden sheet", "veryHidden sheet", "hidden row", "flat row", "struck row", "struck hidden"]
+)
+def test_hidden_rows_are_read_and_named_and_the_user_decides_on_the_rest(tmp_path: Path, how: str) -> None:
     book = book_of({}, {"Ref": "T-2"})
     if how.endswith("sheet"):
         hidden = book.copy_worksheet(book.active)
         hidden.sheet_state = how.split()[0]
         hidden.delete_rows(2)
         book.active.delete_rows(3)
-    elif how == "struck row":
+    elif how.startswith("struck"):
+        book.active.row_dimensions[3].hidden = how == "struck hidden"
         for cell in book.active[3]:
             cell.font = Font(strike=True)
     else:
@@ -283,7 +288,13 @@ def test_hidden_trades_enter_only_if_the_user_says_so(tmp_path: Path, how: str) 
     book.save(path := tmp_path / "t.xlsx")
     if how == "flat row":
         rewritten(path, b'ht="7"', b'ht="0"')
-    expect(list(read_rows(path)), "Give --hidden")
+    if how in ("hidden row", "flat row"):
+        assert [cells["reference"] for _, cells in read_rows(path)] == ["T-1", "T-2"]
+        assert [(sheet.hidden_rows, sheet.left_out) for sheet in summary(path)] == [("row 3", ())]
+        shown = CliRunner().invoke(app, ["import", str(path), "--show"])
+        assert (shown.exit_code, "hidden, but read: row 3" in shown.stderr) == (0, True)
+    else:
+        expect(list(read_rows(path)), "Give --hidden")
     for choice, references in (("skip", ["T-1"]), ("read", ["T-1", "T-2"])):
         assert [cells["reference"] for _, cells in read_rows(path, Format(hidden=choice))] == references
     assert any(sheet.left_out for sheet in summary(path, hidden="skip"))
