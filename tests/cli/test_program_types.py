@@ -4,17 +4,23 @@ The expected bytes are written here from the ABI specification, and the program 
 """
 
 import json
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from decimal import Decimal
+from hashlib import sha256
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
 
 from p2pledger import Refused, core, sync
+from p2pledger.client.api import program_calls
 from p2pledger.client.api.program_results import ProgramFailed
 from p2pledger.client.programs.compiler import compile_file, compile_source
 from p2pledger.client.programs.values import plain_value, value_text
 from p2pledger.cluster.index_folder import folder_of
+from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.errors import InvalidInput
 from tests.market.programs import assembly as asm
 from tests.services.web.conftest import served
@@ -289,6 +295,30 @@ def test_a_long_result_is_proved_or_omitted_but_never_guessed(rules, index):
         raw = asm.creation(asm.invoke(1, "f()")).hex()
         with pytest.raises(InvalidInput, match="needs ecrecover"):
             ledger.do("deploy_program", by="broker-1", name="raw", bytecode=raw)
+        later = asm.creation(asm.invoke(asm.SYSTEM, "final_price(address,string,uint256,uint256)")).hex()
+        with pytest.raises(InvalidInput, match="needs the ledger function") if rules == 5 else nullcontext():
+            ledger.do("deploy_program", by="broker-1", name="later", bytecode=later).check()
+
+
+@pytest.mark.parametrize("answer", [ConnectionLost("the index has stopped"), bytes(288)])
+def test_an_index_that_fails_or_contradicts_the_receipt_only_omits_the_result(answer, desk, ledger, monkeypatch):
+    async def view(*_):
+        if isinstance(answer, Exception):
+            raise answer
+        line = SimpleNamespace(run=SimpleNamespace(output=answer, events=()))
+        return SimpleNamespace(statement=SimpleNamespace(lines=[line]))
+
+    @asynccontextmanager
+    async def history_of(*_):
+        yield SimpleNamespace(view=view)
+
+    async def no_forecast(*_):
+        return None
+
+    monkeypatch.setattr(program_calls, "history_of", history_of)
+    monkeypatch.setattr(program_calls, "forecast", no_forecast)
+    stamped = ledger.call_program("broker-2", desk, "stamped").check()
+    assert (stamped.result, stamped.is_result_omitted) == (None, True)
 
 
 @pytest.mark.parametrize(
@@ -322,3 +352,37 @@ def test_a_program_with_the_abi_of_the_last_release_verifies_and_has_its_decimal
     assert ledger.verify_program(program).ok
     assert ledger.call_program("broker-2", program, "tag", ["x", 6, "5"]).result[1] == {"arg0": 6, "arg1": 5}
     assert ledger.read_program(program, "part", ["10", "50%"]) == 500
+
+
+LAX_UNITS = '''# pragma enable-decimals
+"""
+@custom:units fee: rate; fee: price; amount: CNY@ICBC; side: time
+"""
+flag Side:
+    BUY
+@external
+def pay(fee: uint256, amount: decimal, side: Side):
+    """
+    @custom:units fee: time
+    """
+    pass
+@external
+def wait(side: uint256):
+    pass
+'''
+LAX_FILES = Path(__file__).parents[1] / "released" / "lax_units.json"
+"""The code and the ABI file that release 0.3.0 made of that source."""
+
+
+def test_a_released_program_with_units_that_are_now_refused_is_published_and_verified(ledger, run, tmp_path):
+    (file := tmp_path / "lax.vy").write_text(LAX_UNITS)
+    assert "gives fee two units" in run("deploy", "broker-1", file, code=2).talk
+    released = json.loads(LAX_FILES.read_text())
+    stated = {"abi": sha256(released["abi"].encode()).hexdigest(), "source": sha256(LAX_UNITS.encode()).hexdigest()}
+    program = ledger.do("deploy_program", by="broker-1", name="lax", bytecode=released["bytecode"], **stated).made
+    run("publish", "broker-1", program, file)
+    assert "wait(side: time)" in run("show", program).data
+    for found in (ledger.verify_program(program), ledger.verify_program(program, file)):
+        assert found.ok
+        for says in ("fee two units", "first docstring", "amount in pay is a decimal", "side in pay is a flag"):
+            assert any(says in each for each in found.warnings), says

@@ -194,7 +194,7 @@ def publish(
     from p2pledger.client.api.program_files import program_named
     from p2pledger.client.programs.compiler import compile_file
 
-    compiled, reader = compile_file(file), Remote(directory).if_here(who)
+    compiled, reader = compile_file(file, is_deployed=True), Remote(directory).if_here(who)
     line, _ = read_view(directory, node, lambda client, names: program_named(client, names, program), reader)
     abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abis)]
     files = *abis, (compiled.source, line.source, line.has_source)

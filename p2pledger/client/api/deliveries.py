@@ -184,7 +184,7 @@ class Deliveries(Submissions):
         and is random by default.
         """
         readable(operations)
-        _require_runnable(operations)
+        await self._require_runnable(operations)
         with preparing():
             if max_fee is None:
                 height, max_fee = 0, await self.least_fee() * len(operations)
@@ -193,6 +193,20 @@ class Deliveries(Submissions):
         valid_until = max(height, self.seen_height) + min(valid_heights, self._genesis.parameters.replay_window)
         salt = salt or os.urandom(16)
         return Transaction(self._genesis.network_id, valid_until, salt, payer, tuple(operations), max_fee)
+
+    async def _require_runnable(self, operations: Iterable[Operation]) -> None:
+        """Refuse to deploy code that needs a missing feature. The ledger does so only from rules version 6 on."""
+        for each in operations:
+            if bytecode := getattr(each, "bytecode", b""):  # A client that only trades loads no market operations.
+                from p2pledger.primitives.chain.blocks import Block
+                from p2pledger.primitives.market.bytecode import require_nothing_missing, scan_deployment
+
+                scan = scan_deployment(bytecode, self._genesis.rules)
+                with preparing():
+                    if scan.missing and (height := await self.final_height()):  # Later rules may be in force.
+                        header = Block.decode((await self.block(height)).block).header
+                        scan = scan_deployment(bytecode, header.protocol_version)
+                require_nothing_missing(scan)
 
     async def _best_height(self) -> int:
         """The final height. The search for a current node leaves half of the caller's time for the transaction."""
@@ -284,6 +298,7 @@ class Deliveries(Submissions):
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
                 raise InvalidInput("the transaction has no signer", hint=hint, code="no_key")
+            await self._require_runnable(intent.operations)
             if fee is None and trio.current_time() - self._last_fee[1] < intent.fee_age_s:
                 fee = self._last_fee[0]
             while fee is None:
@@ -294,7 +309,6 @@ class Deliveries(Submissions):
                 except ConnectionLost:
                     await self.reconnect()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights
-            _require_runnable(operations)
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
             found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
@@ -477,15 +491,6 @@ class Deliveries(Submissions):
 def name_reused(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
-
-
-def _require_runnable(operations: Sequence[Operation]) -> None:
-    """Refuse to deploy code that needs a missing feature. The ledger does so only from rules version 6 on."""
-    for each in operations:
-        if bytecode := getattr(each, "bytecode", b""):  # A client that only trades loads no market operations.
-            from p2pledger.primitives.market.bytecode import require_nothing_missing, scan_deployment
-
-            require_nothing_missing(scan_deployment(bytecode))
 
 
 def _body(signed: bytes) -> Transaction:

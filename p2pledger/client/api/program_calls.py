@@ -53,7 +53,7 @@ from p2pledger.client.programs.values import Arguments, Coder, Event, allowances
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.bytecode import Scan, require_nothing_missing, scan_deployment
 from p2pledger.primitives.market.programs import (
     MAX_DATA_BYTES,
@@ -355,11 +355,19 @@ async def _output_and_events(
     candidates = [(), *([expected.events] if expected else [])]
     events = next((each for each in candidates if events_hash(each) == run.events_hash), None)
     if output is None or events is None:
-        with suppress(RequestFailed):
+        with suppress(P2PLedgerError):  # The transaction is final, whatever happens to the index.
             async with history_of(client, outcome.height) as past:
-                for line in (await past.view(ProgramRuns, "transaction_runs", outcome.id)).statement.lines[:1]:
-                    return line.run.output, line.run.events
+                for line in (await past.view(ProgramRuns, "transaction_runs", outcome.id)).statement.lines:
+                    if _fits(run, line.run):
+                        return line.run.output, line.run.events
     return output, events
+
+
+def _fits(receipt: RunReceipt, run: ProgramRun) -> bool:
+    """Under rules version 5, a receipt proves only the start and the length of a long output."""
+    hashes = events_hash(run.events), events_hash(run.events, run.output)
+    is_same_output = len(run.output) == receipt.output_bytes and run.output.startswith(receipt.output)
+    return is_same_output and receipt.events_hash in hashes
 
 
 def program_of(line: ProgramLine, names: Names) -> Program:
@@ -389,9 +397,9 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
     if not bytecode:
         raise InvalidInput("the program has finished, and its code is deleted", code="program_finished")
     if path:
-        compiled = await compiled_of(path)
+        compiled = await trio.to_thread.run_sync(partial(compile_file, path, is_deployed=True))
     elif source:
-        compiled = await trio.to_thread.run_sync(compile_source, source, line.name)
+        compiled = await trio.to_thread.run_sync(partial(compile_source, source, line.name, is_deployed=True))
     else:
         raise InvalidInput("the source is not published", hint="Give the source file", code="unknown_file")
     coder, differences, arguments = Coder(compiled.interface, names), [], None
@@ -405,5 +413,5 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
         differences.append("the published ABI has other functions, units or lines than this source")
     scan = scan_deployment(bytecode)
     lacked = [f"the program needs {scan.missing.name}, which this machine lacks"] if scan.missing else []
-    warnings = *known_faults(compiled.source), *lacked, *_zeros_read(scan)
+    warnings = *known_faults(compiled.source), *compiled.unit_faults, *lacked, *_zeros_read(scan)
     return Verification(tuple(differences), arguments or {}, warnings)

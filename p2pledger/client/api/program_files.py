@@ -15,7 +15,7 @@ from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.prefixes import ambiguous, is_whole
 from p2pledger.client.api.queries import Questions, Viewed
 from p2pledger.client.api.retired import NO_ANSWER, history_of
-from p2pledger.client.programs.compiler import TEMPLATES, template
+from p2pledger.client.programs.compiler import known_templates
 from p2pledger.client.programs.interface import Entry, Interface
 from p2pledger.client.programs.values import Coder, call_text
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -145,9 +145,7 @@ async def _open_finished(client: Questions, names: Names, line: ProgramLine, cal
     except RequestFailed as refusal:
         if refusal.code not in (*NO_ANSWER, "pruned", "unknown_program"):
             raise
-    known = next(
-        (each for each in map(template, TEMPLATES) for abi in each.abis if sha256(abi).digest() == line.abi), None
-    )
+    known = next((each for each in known_templates() for abi in each.abis if sha256(abi).digest() == line.abi), None)
     return OpenedProgram(line, b"", Coder(known.interface if known else Interface(), names))
 
 
@@ -192,7 +190,7 @@ async def with_terms(client: Questions, names: Names, operations: Sequence[Opera
                 opened = await open_program(client, names, line, caller=one.by)
                 calls[one.program, one.data] = f"{opened.coder.call_text(one.data)} of {program_name(line, names)}"
         elif isinstance(one, DeployProgram):
-            for known in (each for each in map(template, TEMPLATES) if one.bytecode.startswith(each.bytecode)):
+            for known in (each for each in known_templates() if one.bytecode.startswith(each.bytecode)):
                 coder = Coder(known.interface, names)
                 if arguments := coder.arguments(coder.interface.constructor, one.bytecode[len(known.bytecode) :]):
                     calls[one.id, one.bytecode] = f"template {call_text(known.name, arguments)}"

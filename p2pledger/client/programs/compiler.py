@@ -56,12 +56,16 @@ _FIELD: Final = re.compile(r"(?:\((.*)\)|(\w+))((?:\[[0-9]*\])*)(?:\s+(\w+))?", 
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """A source, its creation code without arguments, and its ABI file (``interface.py``)."""
+    """A source, its creation code without arguments, and its ABI file (``interface.py``).
+
+    ``unit_faults`` are the wrong declarations of units in a source that is deployed already.
+    """
 
     name: str
     source: bytes
     bytecode: bytes
     abi: bytes
+    unit_faults: tuple[str, ...] = ()
 
     @property
     def interface(self) -> Interface:
@@ -78,6 +82,11 @@ def template(name: str) -> Compiled:
     if name not in TEMPLATES:
         raise InvalidInput(f"there is no template {name!r}", hint=suggestion(name, TEMPLATES), code="unknown_template")
     return _shipped(name)
+
+
+def known_templates() -> Iterator[Compiled]:
+    """Yield the templates of this release and of earlier ones."""
+    return map(_shipped, (*TEMPLATES, *SUPERSEDED))
 
 
 def known_faults(source: bytes) -> tuple[str, ...]:
@@ -97,18 +106,21 @@ def _shipped(name: str) -> Compiled:
     return Compiled(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact(shipped))
 
 
-def compile_file(path: str | os.PathLike[str]) -> Compiled:
+def compile_file(path: str | os.PathLike[str], *, is_deployed: bool = False) -> Compiled:
     """Compile a file, and name it by its stem. Raises InvalidInput ``no_file``, or as ``compile_source``."""
     path = Path(path)
     source = _normalised(read_input(path))
-    for shipped in map(_shipped, (*TEMPLATES, *SUPERSEDED)):
+    for shipped in known_templates():
         if shipped.source == source:
             return Compiled(path.stem, source, shipped.bytecode, shipped.abi)
-    return compile_source(source, path.stem)
+    return compile_source(source, path.stem, is_deployed=is_deployed)
 
 
-def compile_source(source: bytes, name: str) -> Compiled:
-    """Compile a source. Raises InvalidInput ``missing_extra``, or ``compile_error`` with the line."""
+def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Compiled:
+    """Compile a source. Raises InvalidInput ``missing_extra``, or ``compile_error`` with the line.
+
+    Release 0.3.0 accepted some wrong declarations of units. With ``is_deployed`` they have the effect that they had.
+    """
     try:
         installed = metadata.version("vyper")
     except metadata.PackageNotFoundError:
@@ -132,9 +144,11 @@ def compile_source(source: bytes, name: str) -> Compiled:
         tags = found.pop("tags")
         raised = _METHOD_ID.findall(source.decode()) if b"raw_revert" in source else []
         found["abi"] += _errors([*tags.get("custom:errors", "").split(";"), *raised])
+        faults = _add_units(found["abi"], tags.get("custom:units", ""))
         if "custom:unit" in tags or any("custom:units" in each for each in tags.get("methods", {}).values()):
-            raise ValueError("units are declared by @custom:units, in the source's first docstring")
-        _add_units(found["abi"], tags.get("custom:units", ""))
+            faults.append("units are declared by @custom:units, in the source's first docstring")
+        if faults and not is_deployed:
+            raise ValueError(faults[0])
     except UnicodeDecodeError as error:
         where = place_text(name, source, source.count(b"\n", 0, error.start) + 1)
         why, hint = "it is not UTF-8 text", "Save it as UTF-8"
@@ -149,7 +163,7 @@ def compile_source(source: bytes, name: str) -> Compiled:
         abi = _without_details(abi)
     if len(abi) > MAX_FILE_BYTES:
         abi = _compact({"abi": parse_json(abi)["abi"]})
-    return Compiled(name, source, bytecode, abi)
+    return Compiled(name, source, bytecode, abi, tuple(visible(each)[:400] for each in dict.fromkeys(faults)))
 
 
 def source_line(source: bytes, line: int) -> str:
@@ -225,16 +239,17 @@ def _fields(text: str) -> list[dict[str, Any]]:
     return found
 
 
-def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
-    """Write the units into the ABI. Raises ValueError for a name or a unit that means nothing."""
-    units: dict[str, str] = {}
+def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
+    """Write the units into the ABI, and return the faults of their declaration."""
+    units, faults = dict[str, str](), []
     for group in filter(str.strip, declared.split(";")):
         names, _, unit = (each.strip() for each in group.partition(":"))
         if not unit:
-            raise ValueError(f"@custom:units has groups such as 'amount, fee: money;', not {group.strip()!r}")
+            faults.append(f"@custom:units has groups such as 'amount, fee: money;', not {group.strip()!r}")
         for name in (each.strip().removesuffix("_") for each in names.split(",")):
-            if units.setdefault(name, unit) != unit:
-                raise ValueError(f"@custom:units gives {name} two units")
+            if units.get(name, unit) != unit:
+                faults.append(f"@custom:units gives {name} two units")
+            units[name] = unit
     getters = {
         each["name"]
         for each in abi
@@ -246,16 +261,21 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> None:
         known = set() if entry["type"] == "constructor" else getters  # The program does not exist yet.
         for name, parameter, assets in _numbers([*entry.get("inputs", ()), *entry.get("outputs", ())], entry, known):
             if unit := units.get(name, ""):
+                unused.discard(name)
+                place = f"{name} in {entry.get('name', '__init__')}"
                 if unit not in (*SCALED_UNITS, *assets) and not _ASSET.fullmatch(unit):
                     why = f"{unit} is not price, rate, time, an asset, a bytes16 beside it or a public bytes16"
-                    raise ValueError(f"{name} in {entry.get('name', '__init__')} has no unit: {why}")
+                    faults.append(f"{place} has no unit: {why}")
+                    continue
                 if parameter.get("internalType") == "decimal" and unit not in ("price", "rate"):
                     why = f"it can be a price or a rate, but {unit} counts in whole smallest units"
-                    raise ValueError(f"{name} in {entry.get('name', '__init__')} is a decimal: {why}")
+                    faults.append(f"{place} is a decimal: {why}")
+                if "flags" in parameter:
+                    faults.append(f"{place} is a flag, which has no unit")
                 parameter["unit"] = unit
-                unused.discard(name)
     if unused:
-        raise ValueError(f"@custom:units names {min(unused)}, which is no number in a function or an event")
+        faults.append(f"@custom:units names {min(unused)}, which is no number in a function or an event")
+    return faults
 
 
 def _numbers(
@@ -266,5 +286,5 @@ def _numbers(
     for each in parameters:
         if "components" in each:
             yield from _numbers(each["components"], each, assets)
-        elif "int" in each["type"] and "flags" not in each:
+        elif "int" in each["type"]:
             yield (each["name"] or owner.get("name", "")).removesuffix("_"), each, assets

@@ -141,7 +141,7 @@ class Interface:
     @property
     def asset_getters(self) -> list[Entry]:
         """The getters that name the asset of an amount."""
-        entries = self.constructor, *self.functions, *self.events
+        entries = self.constructor, *self.functions, *self.events, *self.errors
         units = {unit for entry in entries for each in (*entry.inputs, *entry.outputs) for unit in _units(each)}
         return [each for each in self.getters if each.name in units and each.outputs[0].type == "bytes16"]
 

@@ -382,8 +382,8 @@ def allowances_of(given: str | Sequence[str], names: Names) -> tuple[Allowance, 
 
 def _items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
     is_flat = item.item is None and not item.members
-    is_text = isinstance(given, str) and not given.lstrip().startswith("[")
-    if is_flat and is_text and "int" in item.coded_as and not array.length and _GROUPED.search(given):
+    text = re.sub(r'"[^"]*"', '""', given) if isinstance(given, str) and not given.lstrip().startswith("[") else ""
+    if is_flat and "int" in item.coded_as and not array.length and _GROUPED.search(text):
         raise ValueError("a comma may separate thousands or items; put a space after each comma between items")
     items = _parts(given, "," if is_flat else ";")
     if not isinstance(items, list | tuple) or array.length not in (0, len(items)):

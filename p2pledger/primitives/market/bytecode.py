@@ -14,21 +14,25 @@ From rules version 6 on, the verdict and the number of steps are part of a deplo
 from __future__ import annotations
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger._reference.evm.frames import WORD, jump_destinations
 from p2pledger._reference.evm.instructions import INSTRUCTIONS
+from p2pledger.primitives.chain.activation import NEWEST_RULES
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import InvalidInput
 
-LEDGER_FUNCTIONS: Final = (
-    "take(bytes16,uint256)", "pay(bytes16,address,uint256)", "holding(bytes16)", "encumbered(bytes16)",
-    "allowance(bytes16)", "decimals(bytes16)", "price(address,string,uint256)",
-    "final_price(address,string,uint256,uint256)", "outturn(bytes16,uint256,uint256,bytes16)", "wake_at(uint256)",
-    "outage()", "finish(address)",
-)  # fmt: skip
-"""Those of the newest rules version."""
+LEDGER_FUNCTIONS: Final[Mapping[str, Gate | None]] = {
+    **dict.fromkeys((
+        "take(bytes16,uint256)", "pay(bytes16,address,uint256)", "holding(bytes16)", "encumbered(bytes16)",
+        "allowance(bytes16)", "decimals(bytes16)", "price(address,string,uint256)",
+        "outturn(bytes16,uint256,uint256,bytes16)", "wake_at(uint256)", "outage()", "finish(address)",
+    )),
+    "final_price(address,string,uint256,uint256)": Gate.FINAL_PRICES,
+}  # fmt: skip
+"""The system functions, with the gates of those that came later."""
 
 _INSTRUCTIONS: Final = {
     0x1E: "CLZ",
@@ -173,7 +177,7 @@ class Scan:
                     if operands[0] >= 0 and len(memory) < _MAX_MEMORY_WORDS:
                         memory[operands[0]] = operands[1]
                 case "CODECOPY":
-                    memory, copied = self._written(memory, operands[0]), operands if min(operands) >= 0 else None
+                    memory, copied = self._written(memory, operands[0]), operands if min(operands[1:]) >= 0 else None
                     if _offset(operands[1]) > at:
                         self._data_start = min(self._data_start, _offset(operands[1]))
                 case "STOP" | "RETURN" | "REVERT":
@@ -189,7 +193,7 @@ class Scan:
                 case _ if name in _CALLS:
                     if lacked := self._lacked_by_call(name, operands, memory, pc):
                         self.missing = Need(lacked, at)
-                    memory = {}
+                    memory, self.steps = {}, self.steps + 1
                 case _ if name in _ETHER:
                     result = 0
                 case _ if name in _ALWAYS_ZERO:
@@ -225,9 +229,15 @@ def _offset(word: int) -> int:
     return ~word if word < 0 else word
 
 
-def scan_deployment(bytecode: bytes) -> Scan:
+def selectors_of(rules_version: int) -> set[bytes]:
+    """Return the selectors of the system functions that a rules version has."""
+    names = [name for name, gate in LEDGER_FUNCTIONS.items() if gate is None or gate.applies(rules_version)]
+    return {core.keccak256(name.encode())[:4] for name in names}
+
+
+def scan_deployment(bytecode: bytes, rules_version: int = NEWEST_RULES) -> Scan:
     """Return the scan of the code that creation code returns. It is empty if only a run could tell that code."""
-    selectors = {core.keccak256(each.encode())[:4] for each in LEDGER_FUNCTIONS}
+    selectors = selectors_of(rules_version)
     parts = list(Scan(bytecode, selectors).returned)
     return Scan(bytecode[slice(*parts[0])] if len(parts) == 1 else b"", selectors)
 

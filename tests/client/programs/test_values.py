@@ -166,3 +166,16 @@ def test_an_anonymous_event_is_named_if_only_one_fits():
 
 def test_a_programs_text_cannot_pass_for_other_values():
     assert value_text({"memo": 'a", to=ann\n\x1b[2J'}) == '(memo="a\\", to=ann\\n\\x1b[2J")'
+
+
+@pytest.mark.parametrize("given", ['"1,250.00","3"', '"1,250.00", 3', "1250.00,3", '["1,250.00", 3]'])
+def test_quotes_keep_an_amount_of_a_list_whole(given):
+    interface = Interface.decode(json.dumps([{"name": "f", "inputs": [of("uint256[]", "CNY@ICBC")]}]).encode())
+    _, data = Coder(interface, NAMES).call("f", [given])
+    assert data[4:] == b"".join(each.to_bytes(32, "big") for each in (32, 2, 125_000, 300))
+
+
+def test_an_asset_that_only_an_error_names_is_looked_up():
+    getter = {"name": "money", "outputs": [of("bytes16")], "stateMutability": "view"}
+    error = {"type": "error", "name": "TooLow", "inputs": [of("uint256", "money")]}
+    assert [each.name for each in Interface.decode(json.dumps([getter, error]).encode()).asset_getters] == ["money"]

@@ -94,6 +94,11 @@ def test_code_that_a_constructor_computes_is_checked(world):
     world.refuse("program_fault", operation, "broker", rule="needs SELFDESTRUCT (selfdestruct) at position 0")
 
 
+def test_clients_find_code_that_is_returned_from_free_memory():
+    creation = assemble("64 MLOAD 1 @end 1 ADD DUP3 CODECOPY 1 SWAP1 RETURN end:")  # As Solidity's IR pipeline does.
+    assert scan_deployment(creation + b"\xff").missing.name.startswith("SELFDESTRUCT")
+
+
 def test_the_gas_limit_bounds_the_scan(world):
     blocks = b"\x5b\x5f\x50" * (MAX_CODE_BYTES // 3)
     world.refuse("out_of_gas", deployment(world, blocks, gas=300_000), "broker")
@@ -114,7 +119,7 @@ def test_the_scan_of_any_code_ends_within_steps_in_proportion():
 
 
 def test_clients_know_the_functions_of_the_ledger():
-    assert set(LEDGER_FUNCTIONS) == set(SYSTEM_FUNCTIONS)
+    assert {name: each.gate for name, each in SYSTEM_FUNCTIONS.items()} == LEDGER_FUNCTIONS
 
 
 @pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED])
@@ -122,6 +127,7 @@ def test_a_template_needs_nothing_that_is_missing(name):
     scan = scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode)
     assert (scan.missing, scan.zeros) == (None, {})
     assert scan.steps > 400
+    assert scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, 5).missing is None
 
 
 SOURCE = """{pragma}

@@ -343,11 +343,6 @@ SYSTEM_FUNCTIONS: Final = {
 _FUNCTIONS: Final = {core.keccak256(name.encode())[:4]: function for name, function in SYSTEM_FUNCTIONS.items()}
 
 
-def selectors_of(place: BlockContext) -> set[bytes]:
-    """Return the selectors of the system functions that a block's rules version has."""
-    return {selector for selector, each in _FUNCTIONS.items() if each.gate is None or place.has(each.gate)}
-
-
 def _bad(why: str) -> Refused:
     return Refused(Reason.BAD_PROGRAM, why)
 

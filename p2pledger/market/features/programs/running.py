@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError, selectors_of
+from p2pledger.market.features.programs.host import ERROR_SELECTOR, ZERO, Host, HostError
 from p2pledger.market.features.programs.rows import File, FileRow, ProgramRow, Slot, file_key, require_program
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
@@ -18,7 +18,7 @@ from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 CALL_GAS: Final = 15_000
 """It also pays for loading the called program, of any size. The machine charges for other programs."""
 BYTE_GAS: Final = 4
-SCAN_GAS: Final = 20
+SCAN_GAS: Final = 30
 """For each step of the scan of a deployment's code."""
 MAX_EVENTS: Final = 64
 MAX_EVENT_BYTES: Final = 16_384
@@ -111,13 +111,13 @@ def _scanned(
 
     A constructor has shown what it needs by running. It is scanned only to explain a failure without a reason.
     """
-    from p2pledger.primitives.market.bytecode import Scan  # Most processes never see a deployment.
+    from p2pledger.primitives.market.bytecode import Scan, selectors_of  # Most processes never see a deployment.
 
     statuses, has_returned = core.evm.Status, result.status == core.evm.Status.RETURNED
     if result.status == statuses.OUT_OF_GAS or len(result.output) > (MAX_CODE_BYTES if has_returned else 0):
         return result, ""
     # The limit bounds the scan, and not the gas left: a constructor may use up nearly all of it.
-    scan = Scan(result.output if has_returned else creation, selectors_of(place), gas_limit // SCAN_GAS)
+    scan = Scan(result.output if has_returned else creation, selectors_of(place.rules_version), gas_limit // SCAN_GAS)
     result = result._replace(gas_left=max(result.gas_left - SCAN_GAS * scan.steps, 0))
     if has_returned and (scan.missing or SCAN_GAS * scan.steps > gas_limit):
         host.undo(0)
