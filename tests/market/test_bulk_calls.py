@@ -252,6 +252,15 @@ def test_failed_inner_frames_leave_the_same_record(monkeypatch):
     assert on_both_paths(world, monkeypatch, [[world.signed(sent, "alice")]]).receipt(0).succeeded
 
 
+@pytest.mark.parametrize("rules_version", [5, 6])
+def test_both_paths_commit_alike_to_a_long_output(rules_version, monkeypatch):
+    world = founded(rules_version=rules_version)
+    for size, log in product((256, 257, 16_384), ("", "1 0 LOG0")):
+        sent = call(deploy(world, f"7 {size - 1} MSTORE8 {log} {size} 0 RETURN"), "any")
+        outcome = on_both_paths(world, monkeypatch, [[world.signed(sent, "alice")]])
+        assert (outcome.receipt(0).succeeded, dict(outcome.told)) == (True, {})
+
+
 def test_the_largest_runs_and_the_deepest_storage_tree(monkeypatch):
     def loop(name, count, body):
         return f"{count} {name}_: 1 SWAP1 SUB {body} DUP1 @{name}_ JUMPI"
