@@ -140,6 +140,8 @@ def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Co
             why = re.sub(r" \(<unknown>, line \d+\)$", "", why)
             if found["error"] == "ModuleNotFound":
                 why, hint = f"it imports {why}", "A program is one file. Copy the module's code into it"
+            elif "--enable-decimals" in why:
+                why, hint = "decimals are not enabled", "Add the line '# pragma enable-decimals' at the top"
             raise InvalidInput("the program does not compile", where=where, why=why, hint=hint, code="compile_error")
         tags = found.pop("tags")
         raised = _METHOD_ID.findall(source.decode()) if b"raw_revert" in source else []
@@ -234,8 +236,10 @@ def _fields(text: str) -> list[dict[str, Any]]:
     for start, end in pairwise([-1, *cuts, len(text)] if text.strip() else ()):
         if not (field := _FIELD.fullmatch(text[start + 1 : end].strip())):
             raise ValueError(text)
-        members = {} if field[2] else {"components": _fields(field[1])}
-        found.append({"name": field[4] or "", "type": (field[2] or "tuple") + field[3], **members})
+        more: dict[str, Any] = {} if field[2] else {"components": _fields(field[1])}
+        if (kind := field[2] or "tuple") == "decimal":  # As Vyper writes it in the ABI of a function.
+            kind, more = "int168", {"internalType": "decimal"}
+        found.append({"name": field[4] or "", "type": kind + field[3], **more})
     return found
 
 

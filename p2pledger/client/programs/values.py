@@ -22,6 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from json import JSONDecodeError
 from operator import length_hint
 from typing import Any, Final, TypeAlias
 
@@ -255,7 +256,7 @@ class Coder:
             return number
         if parameter.type == "string":
             if not isinstance(given, str):
-                raise ValueError("it is a text")
+                raise ValueError("it must be a string; in JSON, put it in double quotes")
             given = given.encode()  # It refuses surrogates.
         elif isinstance(given, str) and given.startswith("0x"):
             given = _checked_address(given[2:]) if kind == "address" else bytes.fromhex(given[2:])
@@ -397,7 +398,10 @@ def _parts(given: Any, separator: str) -> Any:
     if not isinstance(given, str):
         return given
     if given.lstrip().startswith(("[", "{")):
-        return parse_json(given, make_object=unique_names, decimal=str)
+        try:
+            return parse_json(given, make_object=unique_names, decimal=str)
+        except JSONDecodeError as error:
+            raise ValueError(f"a value that begins with a bracket is read as JSON: {error}") from None
     parts = split(given, separator) if given.strip() else []
     return parts if separator == ";" else [unquoted(each) for each in parts]
 

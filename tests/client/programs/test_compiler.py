@@ -6,8 +6,11 @@ from importlib import metadata
 
 import pytest
 
+from p2pledger import core
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, compile_file, compile_source, template
+from p2pledger.client.programs.values import Coder
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.notation.values import Names
 
 FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
 
@@ -27,6 +30,7 @@ FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
             ),
             "amount in f is a decimal",
         ),
+        (FUNCTION.replace("uint256", "decimal"), "Add the line '# pragma enable-decimals'"),
         (f"import secret\n{FUNCTION}", "A program is one file"),
         (f"from . import secret\n{FUNCTION}", "A program is one file"),
     ],
@@ -37,6 +41,24 @@ def test_an_error_names_its_place_and_no_file_is_read(source, words, tmp_path, m
     with pytest.raises(InvalidInput, match=words) as raised:
         compile_source(source.encode(), "jar")
     assert raised.value.code == "compile_error"
+
+
+@pytest.mark.slow
+def test_an_error_can_have_decimals():
+    source = """# pragma enable-decimals
+'''
+@custom:units share: rate
+@custom:errors TooLow(decimal share, decimal[2] prices)
+'''
+@external
+def f():
+    prices: decimal[2] = [1.5, -2.0]
+    raw_revert(abi_encode(0.125, prices, method_id=method_id("TooLow(int168,int168[2])")))
+"""
+    coder = Coder(compile_source(source.encode(), "jar").interface, Names())
+    words = (each.to_bytes(32, "big", signed=True) for each in (125 * 10**7, 15 * 10**9, -2 * 10**10))
+    output = core.keccak256(b"TooLow(int168,int168[2])")[:4] + b"".join(words)
+    assert coder.reason(output, "") == "TooLow(share=12.5%, prices=[1.5, -2])"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -107,6 +107,8 @@ def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
         (of("int168", "money", internalType="decimal"), "1", "cannot have the unit money"),
         (of("address"), "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAec", "checksum"),
         (of("tuple", components=[of("bool")]), '{"x": true, "x": false}', "appears twice"),
+        (of("address[]"), "[ann, bob]", "is read as JSON"),
+        (of("string[]"), "[1]", "must be a string"),
         (of("string"), "\ud800", "not a valid string"),
     ],
 )
