@@ -274,7 +274,10 @@ def _advance(order: Order, execution: Execution, kind: str) -> None:
 def _why_cancelled(execution: Execution) -> str:
     if execution.reason:
         return explained(execution.reason, execution.rule)
-    return "cancelled by the venue" if execution.rule else "cancelled by its owner, not by this session"
+    if execution.rule:
+        return "cancelled by the venue"
+    # The ledger does not tell the two apart if the venue has signed the order.
+    return "cancelled outside this session, by its owner or by the venue that entered it"
 
 
 def _terms_on_ledger(execution: Execution) -> Message:

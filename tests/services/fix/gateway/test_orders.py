@@ -74,6 +74,10 @@ async def test_times_in_force_and_market_orders(site):
         await one.report("GTD", "D", "0", 0, 2)
         one.cancel("X", "GTD", "buy")  # The venue no longer cancels as the order's signer.
         await one.report("X", "4", "4", 0, 0, OrigClOrdID="GTD")
+        one.order("SIGNED", "buy", 1, "9")
+        signed = await one.report("SIGNED", "0", "0", 0, 1)
+        await site.ledger.do("cancel_trading_order", by=VENUE, order=signed[Tag.OrderID])
+        await one.report("SIGNED", "4", "4", 0, 0, "or by the venue that entered it")
         await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="closed")
         await one.report("DAY", "C", "C", 0, 0)
         one.order("LATE", "buy", 1, "9")
