@@ -65,6 +65,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         assert "no grant E-8" in run("exercise", "--asset", common, "--grant", "E-8", "--quantity", "1", code=2).talk
         terms = f"--asset {common} --grant E-9 --holder broker-1 --quantity 48 --price 2 --money {CASH} --pool Plan"
         run("grant", *terms.split(), "--months", "48", "--cliff-months", "12", "--windows", "any,3,months")
+        assert "captable records" in run("vesting", COMPANY, "W-1", code=2).talk
         assert rows("vesting", COMPANY, "E-9")[0][1:] == ["12", "12"]
         assert "no window" in run("leave", "--asset", common, "--grant", "E-1", "--reason", "any", code=1).talk
         safe = "--label", "S-1", "--kind", "safe", "--holder", "broker-1", "--paid", "9 USD", "--terms", "=cap"

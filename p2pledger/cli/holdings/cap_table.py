@@ -15,7 +15,7 @@ from p2pledger.cli.output import command, counted, emit, list_command, print_lis
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, day_text, emit_statement, plain_of, who_text
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
     from p2pledger.client.api.cap_table import Viewer
@@ -270,7 +270,12 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
     """
     from p2pledger.client.api.cap_table import vesting_of
 
-    answer, _ = _read(query, company, lambda source, account: vesting_of(source, account, label))
+    try:
+        answer, _ = _read(query, company, lambda source, account: vesting_of(source, account, label))
+    except P2PLedgerError as error:
+        if error.code == "unknown_grant":
+            error.hint = "A grant has options. 'p2pledger captable records' shows the vesting of shares and warrants"
+        raise
     if query.as_json:
         return emit_statement("grant_vesting", answer)
     found, grant = answer.statement, answer.statement.grant
