@@ -136,11 +136,14 @@ def import_files(
         emit("p2pledger.import/1", {"ok": report.ok, "is_complete": report.is_complete, **values})
     else:
         _print(report)
+    has_unknown = report.unknown or any("?" in each.columns.values() for each in report.sheets)
     if draft:
         with draft.open("x", encoding="utf-8") as file:
             file.write(importing.draft_mapping(report, format))
-        say(f'drafted {draft}: replace each "?" in it, and run this command again')
-    elif not mapping and (report.unknown or any("?" in each.columns.values() for each in report.sheets)):
+        step = 'replace each "?" in it' if has_unknown else "set what applies in it"
+        is_ready = report.is_valid and not has_unknown
+        say(f"drafted {draft}: " + ("it needs no change" if is_ready else f"{step}, and run this command again"))
+    elif not mapping and has_unknown:
         say("--dry-run --mapping NEW.toml drafts a mapping for the headers and names that are not known")
     if not report.ok:
         raise SystemExit(ExitCode.FAILED if report.is_valid else ExitCode.USAGE)

@@ -483,7 +483,11 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert desk.holdings(BO) == (4, Decimal("479.50"))
 
     mapping.unlink()
+    path.write_text(f"{HEADERS['trades']}\n{trade('2')}\n", encoding="utf-8")
+    assert "it needs no change" in command(desk, *options, "--dry-run").stderr
+
+    mapping.unlink()
     path.write_text(f"{HEADERS['trades']}\n{trade('2', buyer='QT 基金')}\n", encoding="utf-8")
-    command(desk, *options, "--dry-run")
+    assert 'replace each "?"' in command(desk, *options, "--dry-run").stderr
     fill(**{"QT 基金": BO})
     assert command(desk, *options).exit_code == 0
