@@ -64,6 +64,7 @@ _FURTHER: Final = {
         Column("party", is_required=False),
         Column("counterparty", is_required=False),
         Column("price", "number", is_required=False),
+        Column("price_currency", "asset", is_required=False),
         Column("action", "word", is_required=False),
         Column("status", "word", is_required=False),
         Column("cancelled", "word", is_required=False),

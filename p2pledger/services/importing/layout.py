@@ -64,11 +64,13 @@ class Layout:
 
         table = max(TABLES, key=fit)
         self.headings = _without_second_choices(readings[table])
+        is_net = any(each.meaning == "amount" and each.is_first_choice for each in self.headings)
+        if is_net:  # It is paid, in whichever currency the price was agreed.
+            self.headings = [Heading(DESCRIBES) if each.meaning == "price_currency" else each for each in self.headings]
         self.places = _columns(table, self.headings)
         """The position of each column in a row."""
         self.table = table if len(self.places) > 1 else ""
         self.missing = self._missing(table, self.headings)
-        is_net = "amount" in self.places and self.headings[self.places["amount"]].is_first_choice
         self.charges = [at for at, each in enumerate(self.headings) if each.meaning == CHARGE and not is_net]
         """The positions of the fees and the interest that the amount may lack."""
 

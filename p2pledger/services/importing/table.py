@@ -403,16 +403,23 @@ class TableReader:
         (number, unit), code = values[name], values["currency"]
         if not number:
             raise BadCell(name, "it is empty")
-        currency, minor = _currency(name, CURRENCY_NAMES.get(code, code), self._units[name], unit)
+        quoted = CURRENCY_NAMES.get(values["price_currency"], values["price_currency"]).partition("@")[0]
+        quote = Unit((quoted,)) if quoted else NO_UNIT
+        units = self._units[name], unit, quote if name == "price" else NO_UNIT
+        currency, minor = _currency(name, CURRENCY_NAMES.get(code, code), *units)
         power = self._power(name, unit) + minor
         if name == "price":
             if number[0] == "-":
                 raise BadCell(name, f"{number} is negative")
             worth = _EXACT.multiply(Decimal(quantity.lstrip("-")), Decimal(number))
             return _plain(_EXACT.divide(worth, self._format.price_per)), currency, power
-        if minor and (price := values["price"][0]) and not (self._units[name].currencies or unit.currencies):
-            worth = abs(Decimal(quantity) * Decimal(price))  # Many files give the price in pence, the amount in pounds.
-            if number != "0" and not worth / 2 <= abs(Decimal(number)) <= worth * 2:
+        price = values["price"][0]
+        price_power = _currency("price", currency, quote)[1] if quoted else minor  # It refuses another currency.
+        if price and price_power != minor:
+            if not _is_near(number, power - price_power, quantity, price):
+                raise BadCell(name, f"it is not near quantity times price. Is it in {quoted}, like the price?")
+        elif price and minor and not (self._units[name].currencies or unit.currencies):
+            if not _is_near(number, 0, quantity, price):  # Many files give the price in pence, the amount in pounds.
                 how = f'If amounts are in {currency}, translate "{code}" under [values.currency] in a mapping'
                 raise BadCell(name, f"it is not near quantity times price, so only one of them is in {code}. {how}")
         return number, currency, power
@@ -450,6 +457,12 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
             raise BadCell(column, f"it is shown in {shown}, but the currency is {name or 'not stated'}")
         name = found
     return (MINOR_UNITS[name] + at + register, -2) if name in MINOR_UNITS else (name + at + register, 0)
+
+
+def _is_near(amount: str, power: int, quantity: str, price: str) -> bool:
+    """Whether an amount times a power of ten is free of payment, or within a factor of two of the trade's worth."""
+    worth = abs(Decimal(quantity) * Decimal(price))
+    return amount == "0" or worth / 2 <= abs(_EXACT.scaleb(Decimal(amount), power)) <= worth * 2
 
 
 def _shifted(number: str, power: int) -> str:

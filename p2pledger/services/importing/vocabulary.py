@@ -128,6 +128,7 @@ HEADERS: Final = {
         register=_REGISTER,
         quantity=_QUANTITY,
         price=_PRICE,
+        price_currency="price currency, price ccy, px ccy, Kurswährung, Preiswährung, 价格币种, 报价币种",
         amount="net amount, net amt, net consideration, net proceeds, net money, settlement amount, settle amount, "
         "ausmachender Betrag, Nettobetrag, Abrechnungsbetrag, Endbetrag, 结算金额, 交收金额, 清算金额, 发生金额 "
         "| amount, amt, consideration, cash amount, total amount, gross amount, gross consideration, Betrag, "
