@@ -449,6 +449,8 @@ class _Export:
         kind = next(kind for kind, each in ENDINGS.items() if each is ending and kind.startswith(prefix))
         fields, is_warrant = self._add(kind, security_id=issuance["security_id"]), row.terms.kind is RecordKind.WARRANT
         size, currency = records.size_of(books, row)
+        for label in filter(None, (*event.successors * (ending is RecordEnding.TRANSFER), event.balance)):
+            self._remark(self._records[label], Remark.EARLIER)
         if event.balance:
             fields["balance_security_id"] = self._records[event.balance]["security_id"]
             size -= records.size_of(books, self._row(event.balance))[0]

@@ -35,6 +35,11 @@ ENDINGS: Final = {
 CONVERTIBLES: Final = {"SAFE": RecordKind.SAFE, "NOTE": RecordKind.NOTE, "CONVERTIBLE_SECURITY": RecordKind.CONVERTIBLE}
 
 
+def is_recorded_earlier(issuance: Item) -> bool:
+    """Whether a successor keeps its own date. On the ledger, it is added before its predecessor ends."""
+    return issuance.type in ISSUANCES and bool(remarked(issuance, Remark.EARLIER))
+
+
 class Records:
     """``labels``: the records so far, by their ``security_id``."""
 
@@ -43,15 +48,29 @@ class Records:
         self._company = recorder.identities.company
         self.labels: dict[str, str] = {}
         self._open: set[str] = set()
+        self._newest: dict[str, str] = {}
+        """The ``security_id`` that last had each label."""
+        self._displaced: dict[str, RecordRow] = {}
+        """The expired warrants whose label a later record has taken."""
 
     def _row(self, security: str) -> RecordRow:
-        row = record_of(self._recorder.replay.books, self._company, self.labels[security])
+        books = self._recorder.replay.books
+        row = self._displaced.get(security) or record_of(books, self._company, self.labels[security])
         assert row is not None
         return row
+
+    def _label(self, issuance: Item) -> str:
+        """As on the ledger, the label of an expired warrant is free."""
+        recorder, wanted = self._recorder, issuance.text("custom_id", "")
+        if (row := record_of(recorder.replay.books, self._company, wanted)) and row.has_expired(recorder.replay.day):
+            self._displaced[self._newest[wanted]] = row
+            recorder.release_label("certificate", wanted)
+        return recorder.own_label("certificate", issuance)
 
     def _add(self, issuance: Item, event: AddRecord) -> None:
         self._recorder.record(issuance, event)
         self.labels[security := issuance.text("security_id")] = event.label
+        self._newest[event.label] = security
         self._open.add(security)
 
     def _decimals(self, issuance: Item) -> int:
@@ -61,7 +80,7 @@ class Records:
     def issue(self, item: Item) -> list[str]:
         recorder, name = self._recorder, class_of_triggers(item)
         asset = recorder.asset(referenced(item, "a trigger", recorder.classes, name).id) if name else b""
-        named = self._company, recorder.own_label("certificate", item)
+        named = self._company, self._label(item)
         terms, details = read_details(item, recorder.classes, recorder.identities.asset)
         if item.type == "TX_CONVERTIBLE_ISSUANCE":
             kind, paid = item.choice("convertible_type", CONVERTIBLES), price_of(item, "investment_amount")
@@ -100,9 +119,12 @@ class Records:
         successors = [referenced(item, "a successor", recorder.issuances, each) for each in results]
         heirs = [*results * (ending is RecordEnding.TRANSFER), *[balance] * bool(balance)]
         for each in heirs:
-            if (
-                issuance := referenced(item, "a successor", recorder.issuances, each)
-            ).type != kind or each in self.labels:
+            issuance = referenced(item, "a successor", recorder.issuances, each)
+            if issuance.type == kind and is_recorded_earlier(issuance):
+                if each not in self._open or each in self._displaced:
+                    raise not_adding_up(item, f"its successor {each} is not open by then")
+                continue
+            if issuance.type != kind or each in self.labels:
                 raise not_adding_up(item, f"its successor {each} is of another kind, or the result of two transactions")
             recorder.note_date(item, issuance)
             self.issue(issuance)
@@ -158,7 +180,8 @@ class Records:
 
     def vest(self, item: Item) -> None:
         recorder, security = self._recorder, item.text("security_id")
-        if security not in self._open or not (row := self._row(security)).terms.conditions:
+        is_open = security in self._open and security not in self._displaced
+        if not is_open or not (row := self._row(security)).terms.conditions:
             item.skip()
             return recorder.package.warnings.add(
                 "a vesting event has no effect, by its security's terms or end", item.id

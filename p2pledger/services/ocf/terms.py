@@ -35,6 +35,7 @@ class Remark(StrEnum):
     RELEASED = "vesting ended on: "
     OUTLIVES = "vesting continues after the end of this certificate"
     INHERITED = "vestings continue those of an earlier certificate"
+    EARLIER = "recorded before the transaction that names it as a successor"
 
 
 _TRIGGERS: Final = {

@@ -175,6 +175,7 @@ class _Translation:
         if (day := recorded or day) > self._today:
             raise item.error(f"it is dated {day_text(day)}, which is after the ledger's date {day_text(self._today)}")
         is_successor = security in self._named and security not in self._stock.delivered_later
+        is_successor &= not records.is_recorded_earlier(item)
         if item.type in (*_VESTING, _GRANT):
             issued = self._recorder.issuances[security].day("date")
             self._days[max(day, issued, self._replaced_on.get(security, 0))].append(item)

@@ -92,6 +92,20 @@ def with_records_and_leavers():
     return world
 
 
+def with_reused_labels_and_early_successors():
+    world = with_outturns(company())
+    world.do([replace(WARRANT, expiry_day=TODAY + 1), SAFE], "issuer")
+    world.pass_days(3)
+    warrant = replace(WARRANT, expiry_day=0)
+    heirs = [replace(warrant, label="W-2", holder=DAVE), replace(SAFE, label="SAFE-2", paid="1000 USD")]
+    world.do([warrant, *heirs], "issuer")
+    reorganise(world, MANDATORY["split"])
+    world.pass_days(1)
+    transfer = EndRecord(ISSUER, WARRANT.label, RecordEnding.TRANSFER, ("W-2",))
+    world.do([transfer, EndRecord(ISSUER, SAFE.label, balance="SAFE-2"), warrant], "issuer")
+    return world
+
+
 def with_a_window_that_ends_in_a_stop():
     world, midnight_ms = company(), (TODAY + 1) * DAY_MS
     world.do(WITH_WINDOWS, "issuer")
@@ -105,7 +119,8 @@ def with_a_window_that_ends_in_a_stop():
 
 
 @pytest.fixture(
-    params=["lantern", "start_up", "records", "stopped", "ledger", "merged", "acme", "one_grant"], scope="module"
+    params=["lantern", "start_up", "records", "reused", "stopped", "ledger", "merged", "acme", "one_grant"],
+    scope="module",
 )
 def export(request, tmp_path_factory):
     if request.param == "lantern":
@@ -114,6 +129,8 @@ def export(request, tmp_path_factory):
         world = Imported(start_up(tmp_path_factory.mktemp("start_up"))).entered()
     elif request.param == "stopped":
         world = with_a_window_that_ends_in_a_stop()
+    elif request.param == "reused":
+        world = with_reused_labels_and_early_successors()
     elif request.param == "records":
         world = with_records_and_leavers()
     elif request.param in ("acme", "one_grant"):

@@ -276,6 +276,20 @@ def test_a_balance_that_keeps_the_grant_date_does_not_count_beside_its_predecess
     assert [{*grants(imported, date)} & {"G", "B"} for date in ("2024-08-31", "2024-09-01")] == [{"G"}, {"B"}]
 
 
+def test_late_transactions_of_an_expired_warrant_spare_the_next_one_of_its_label(tmp_path):
+    terms = {"vesting_terms_id": "monthly"}
+    old = warrant("2024-08-01", "OLD", "bob", 48, warrant_expiration_date="2024-08-31", **terms) | {"custom_id": "W"}
+    late = transaction("VESTING_ACCELERATION", "2024-09-02", "OLD", quantity="9")
+    transactions = (
+        old,
+        warrant("2024-09-01", "W", "carol", 96, **terms),
+        late,
+        cancel("OLD", 48, "2024-09-03", "WARRANT"),
+    )
+    found = summary(Imported(lantern(tmp_path, *transactions, change=with_dave)).at("2024-09-03"))[2]["W"]
+    assert (found.quantity, found.vested) == ("96", "0")
+
+
 def test_a_leaver_needs_a_date_and_rules_version_6(tmp_path):
     def terminate(items):
         with_dave(items)
