@@ -28,6 +28,7 @@ from p2pledger.primitives.text.saved_tables import folded
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
 from p2pledger.services.web.read_context import NO_KEY, Look
+from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand, File
 from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
@@ -219,9 +220,23 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
 
 async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
     """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
-    if b'"operations"' in errand.body and id.hex().encode() not in errand.body:  # A copy of the draft is harmless.
-        raise InvalidInput("a submission cannot change its draft", hint="Add another by POST /drafts", code="malformed")
-    return await delivered(errand, await errand.look(lambda look: _one(errand, look, id).draft.signed), seconds)
+
+    def signed(look: Look) -> bytes:
+        found = _one(errand, look, id)
+        if b'"operations"' in errand.body and not _is_copy(errand.body, json_of(_answer(found), look)):
+            hint = "Add another by POST /drafts"
+            raise InvalidInput("a submission cannot change its draft", hint=hint, code="malformed")
+        return found.draft.signed
+
+    return await delivered(errand, await errand.look(signed), seconds)
+
+
+def _is_copy(body: bytes, shown: dict[str, Any]) -> bool:
+    """Whether a body has a draft's operations as a response shows them."""
+    try:
+        return bool(parse_json(body)["operations"] == json.loads(json.dumps(shown["operations"])))
+    except (ValueError, TypeError, KeyError):
+        return False
 
 
 _TAG: Final = "Drafts"

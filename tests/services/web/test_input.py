@@ -102,6 +102,8 @@ def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str
     path = f"drafts/{draft['id']}/submission"
     amended = body("transfer", TRANSFER, amount="5").encode()
     assert web.post(path, amended, status=400)["detail"] == "a submission cannot change its draft"
+    edited = json.dumps(draft).replace('"50.00"', '"5.00"').encode()
+    assert web.post(path, edited, status=400)["detail"] == "a submission cannot change its draft"
     for harmless in (b"{}", b"{ }", b'""', b'{"comment": "rent"}', json.dumps(draft).encode()):
         assert web.post(path, harmless, status=400)["code"] == "unsigned"
 
