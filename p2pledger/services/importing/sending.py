@@ -84,8 +84,8 @@ class Sender:
                     if line.by == account and line.status in ("open", "declined"):
                         self._posted[bytes.fromhex(line.salt)].append(line)
                         self._open[account] += line.status == "open"
-                    elif line.status == "open" and line.about[0] == "instruct" and account in line.missing:
-                        if line.by not in self._market.own:
+                    elif line.status == "open" and line.about[0] == "instruct":
+                        if line.by not in self._market.own and account in (*line.signed, *line.missing):
                             self._asked[bytes.fromhex(line.salt)].append(replace(line, missing=(account,)))
                 if not (after := page.next):
                     break

@@ -258,6 +258,17 @@ def test_each_side_imports_with_its_own_key(desk: Desk, is_closed: bool, is_ente
     assert bonds_at_the_end(desk) == 104
 
 
+def test_a_side_that_has_signed_an_agents_draft_declines_it_with_the_cancellation(desk: Desk) -> None:
+    seller = offices(desk, is_closed=False)[0]
+    home = directory_of(desk.cluster, desk.folder / "agent", "CSDC")
+    [draft] = run(Desk(SimpleNamespace(directory=home), home), deal("1", 10)).check().drafts
+    with desk.ledger() as ledger:
+        ledger.sign_posted(draft, by=ONE)
+    assert run(seller, deal("1", 10) + ";cancelled").check().is_complete
+    sign_everything(desk)
+    assert bonds_at_the_end(desk) == 100
+
+
 @pytest.mark.parametrize(("sent", "has_both_keys"), [(3, True), (1, False), (5, False)])
 def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int, has_both_keys: bool) -> None:
     side = (offices(desk, is_closed=False)[0], desk)[has_both_keys]
