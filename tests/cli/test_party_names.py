@@ -32,7 +32,7 @@ NOT_PARTIES = {
     *("amount", "kind", "name", "node", "scenario", "validator"),
     *("cluster fault delay: other", "audit acknowledge: by", "tune: by", "node init: roles", "node init: registers"),
     *("cluster add: roles", "cluster fault loss: other"),
-    *("book orders: book", "market venue apply: venue", "market venue conformance: venue"),
+    *("book orders: book", "book cancel-all: book", "market venue apply: venue", "market venue conformance: venue"),
 }
 """Parameters that only sound like a party: nodes, books, entries of a file, new names and free text."""
 NOT_REACHED = {
@@ -128,6 +128,7 @@ def test_every_option_that_takes_a_party_resolves_its_name(
     more |= {"program trace": ["total"], "company ballot cast": ["--withdraw"]}
     more |= {"program deploy": [CASH], "program call": ["0"]}
     more |= {f"book {verb}": ["--price", "2"] for verb in ("buy", "sell", "replace")}
+    more["book cancel-all"] = ["--book", "1", "--side", "sell"]
     special |= {"book phase": {"phase": "call"}}
     special |= {"contract diff": {"first": "terms.json"}, "audit trail": {"what": BOND}}
 
