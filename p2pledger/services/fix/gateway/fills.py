@@ -17,7 +17,6 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.fix.codec import EncodedGroup
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.gateway.executions import Book, Execution, amount_text, cached_price_text
-from p2pledger.services.fix.gateway.fields import wire_text
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.message import Fields, Message, format_timestamp
 from p2pledger.services.fix.tags import Tag
@@ -69,9 +68,7 @@ def _parties(firm: str, contra: str, security: str, repeated: bytes) -> EncodedG
     parties = [each for each in given if each[2] not in (_CONTRA_FIRM, _SETTLEMENT_LOCATION)]
     known = {_EXECUTING_FIRM: firm, _CONTRA_FIRM: contra, _SETTLEMENT_LOCATION: security.partition("@")[2]}
     roles = {role for _, _, role in parties}
-    parties += [
-        (wire_text(name, _MAX_ID_LENGTH), _PROPRIETARY, role) for role, name in known.items() if role not in roles
-    ]
+    parties += [(name, _PROPRIETARY, role) for role, name in known.items() if role not in roles]
     return EncodedGroup(Fields(dict(zip(_PARTY, each, strict=True))) for each in parties)
 
 
@@ -111,7 +108,7 @@ class Fills:
 
     def describe(self, execution: Execution, repeated: bytes) -> Iterable[tuple[int, str | EncodedGroup]]:
         """Return the fields of a fill. It settles as it trades, so both dates are the book's local day."""
-        book, block, name_of = execution.book, execution.block, self._market.name_of
+        book, block, id_of = execution.book, execution.block, self._market.id_of
         if self._last[0] is not book or self._last[1] != block.time_ms:
             day = format_timestamp(self._calendars[book].day_of(block.time_ms) * DAY_MS)[:8]
             self._last = book, block.time_ms, (self._market.code_of(book.venue), day, day)
@@ -121,6 +118,6 @@ class Fills:
             cached_price_text(execution.fill_price, book.tick),
             amount_text(execution.fill_value, book.money_decimals),
             *(_LIQUIDITY[execution.liquidity], trade, trade, *self._last[2]),
-            _parties(name_of(execution.account), name_of(execution.counterparty), book.security, repeated),
+            _parties(id_of(execution.account), id_of(execution.counterparty), book.security, repeated),
         )
         return zip(_FIELDS, values, strict=True)

@@ -29,7 +29,10 @@ _RECOVERED_DAYS: Final = 8
 """A dated key is at most so old when its order reaches the ledger: ``max_order_age_s`` is at most a week."""
 _TABLES: Final = """
 gateway_firms (session TEXT, firm TEXT, PRIMARY KEY (session, firm)) WITHOUT ROWID
-gateway_newest (session TEXT, firm TEXT, id TEXT, number INTEGER, PRIMARY KEY (session, firm, id)) WITHOUT ROWID"""
+gateway_newest (session TEXT, firm TEXT, id TEXT, day, number, PRIMARY KEY (session, firm, id)) WITHOUT ROWID"""
+_SET_NEWEST: Final = """INSERT INTO gateway_newest VALUES (?, ?, ?, ?, ?) ON CONFLICT (session, firm, id)
+DO UPDATE SET day = excluded.day, number = excluded.number WHERE excluded.day > day"""
+"""A restored store may recover an order after its ClOrdID was used again."""
 
 
 def firm_of(message: Message) -> str:
@@ -42,6 +45,11 @@ def sender_of(request: Request) -> str:
 
 def _day(config: SessionConfig, time_ms: int) -> int:
     return datetime.fromtimestamp(max(time_ms, DAY_MS) // 1_000, config.time_zone).toordinal()
+
+
+def _day_of_key(request: Request) -> int:
+    """Return 0 for a key without a day."""
+    return int(request.reference.rpartition("\x01")[2].partition("\x02")[2] or 0)
 
 
 def _made_ms(message: Message, sent_ms: int) -> int:
@@ -88,11 +96,10 @@ class Identifiers:
             ended_ms = max(ended_ms, order.ended_ms)
         if message.header.flag(Tag.PossDupFlag):  # Its age is by the client's clock, which may be ahead.
             ended_ms += config.settings.max_clock_difference_s * 1_000
-        used_day = int(earlier.reference.partition("\x02")[2] or 0)
-        return _day(config, _made_ms(message, sent_ms)) > max(_day(config, ended_ms), used_day)
+        return _day(config, _made_ms(message, sent_ms)) > max(_day(config, ended_ms), _day_of_key(earlier))
 
     def dated(self, key: str, message: Message, sent_ms: int) -> str:
-        """Return the key of a ClOrdID that may be used again. A repetition gets the same, even from an empty store."""
+        """Return the key of a ClOrdID that may be used again."""
         return f"{key}\x02{_day(self._config, max(_made_ms(message, sent_ms), sent_ms - DAY_MS))}"
 
     def add(self, request: Request, firm: str) -> None:
@@ -104,9 +111,20 @@ class Identifiers:
             self._db.execute("INSERT INTO gateway_firms VALUES (?, ?)", (self._session, firm))
             self._firms.add(firm)
             self._records.store.changed(_nothing, self._firms.discard, firm)
-        if "\x02" in request.reference:
-            row = self._session, firm, request.identifier, request.number
-            self._db.execute("INSERT OR REPLACE INTO gateway_newest VALUES (?, ?, ?, ?)", row)
+        if day := _day_of_key(request):
+            self._db.execute(_SET_NEWEST, (self._session, firm, request.identifier, day, request.number))
+
+    def lost_keys(self, request: Request) -> list[str]:
+        """Return the other keys that a resent request's original may have had, if the store has lost it.
+
+        A release without firms gave it the plain key, and its day may have been the one before or after.
+        """
+        keys = [request.identifier]
+        if day := _day_of_key(request):
+            undated = request.reference.rpartition("\x02")[0]
+            keys += undated, f"{undated}\x02{day - 1}", f"{undated}\x02{day + 1}"
+        known = {key: self._records.named(self._session, request.kind, key) for key in keys}
+        return [key for key, found in known.items() if found is None or found.number > request.number]
 
     def possible_keys(self, identifier: str, time_ms: int) -> Iterator[tuple[str, str]]:
         """Yield each firm and key under which an order with this ClOrdID may have been entered shortly before."""

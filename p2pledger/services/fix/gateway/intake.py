@@ -191,6 +191,9 @@ class Intake(Application):
             text = check_allocation(message)
             if _LEDGER_ID.fullmatch(text) and not self._find(request.session, message, Tag.TradeReportID, text):
                 request.target = bytes.fromhex(text)
+                maker = self._records.maker_of(request.target)
+                if maker and maker.session == request.session and sender_of(maker) != firm_of(message):
+                    raise Refusal(Cause.UNKNOWN_RECORD, "another firm has reported this trade")
             else:
                 request.chain = self._trade_named(request.session, message, text)
 

@@ -28,7 +28,7 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
 from p2pledger.services.fix.gateway.field_table import named, tags
-from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of, symbol_of
+from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of, symbol_of, wire_text
 from p2pledger.services.fix.message import Fields, Reject, Value
 from p2pledger.services.fix.tags import Tag
 
@@ -123,10 +123,14 @@ class Market:
     def name_of(self, account: bytes) -> str:
         return self._called.get(account) or account.hex()
 
+    def id_of(self, account: bytes, name: str = "") -> str:
+        """Return an account's name if FIX can carry it unchanged, or else its digits. A request may use either."""
+        name = name or self.name_of(account)
+        return name if wire_text(name, 64) == name else account.hex()
+
     def code_of(self, venue: bytes) -> str:
         """Return the value by which ExDestination or SecurityExchange names a venue."""
-        name = self._config.mic if venue == self._venue and self._config.mic else self.name_of(venue)
-        return name if name.isascii() and len(name) <= 64 else venue.hex()
+        return self.id_of(venue, self._config.mic if venue == self._venue else "")
 
     def instrument_of(self, line: BookLine) -> dict[int, Value]:
         """Return the fields that name a book, in the specification's order."""

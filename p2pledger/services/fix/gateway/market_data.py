@@ -270,7 +270,8 @@ def _send(session: Session, messages: Sequence[Message]) -> None:
 # Reading. Each book is read once for all its subscriptions, and the failure of one does not end the others.
 
 _Views: TypeAlias = dict[bytes, Viewed[BookDepth] | Refusal]
-_Tapes: TypeAlias = dict[bytes, list[TapeLine] | Refusal]
+_Tapes: TypeAlias = dict[tuple[bytes, int], list[TapeLine] | Refusal]
+"""By book, and by the height that its subscriptions have reached. So a slow client's backlog is its own."""
 
 
 def _got(result: _T | Refusal) -> _T:
@@ -284,7 +285,7 @@ def _lacks_trades(watch: _Watch, views: _Views) -> bool:
 
 
 def _tape(watch: _Watch, views: _Views, tapes: _Tapes) -> list[TapeLine]:
-    return _got(tapes[watch.book]) if _lacks_trades(watch, views) else []
+    return _got(tapes[watch.book, watch.height]) if _lacks_trades(watch, views) else []
 
 
 async def _views(market: Market, watches: Iterable[_Watch]) -> _Views:
@@ -312,30 +313,26 @@ async def _views(market: Market, watches: Iterable[_Watch]) -> _Views:
 
 
 async def _tapes(market: Market, watches: Iterable[_Watch], views: _Views) -> _Tapes:
-    """Return each book's trades since its oldest subscription, up to its view. A new one needs only the last."""
-    since: dict[bytes, int] = {}
-    for watch in watches:
-        if _lacks_trades(watch, views):
-            since[watch.book] = min(watch.height, since.get(watch.book, watch.height))
-    heights = {book: _got(views[book]).height for book in since}
+    """Return the trades that the subscriptions lack, up to their views. A new one needs only the last."""
+    wanted = {(each.book, each.height): _got(views[each.book]).height for each in watches if _lacks_trades(each, views)}
     tapes: _Tapes = {}
 
     async def read() -> None:
-        async with history_of(market.client, max(heights.values())) as past:
-            for book in since.keys() - tapes.keys():
-                lines, after, is_new = list[TapeLine](), b"", since[book] < 0
+        async with history_of(market.client, max(wanted.values())) as past:
+            for book, since in wanted.keys() - tapes.keys():
+                lines, after, height = list[TapeLine](), b"", wanted[book, since]
                 while len(lines) <= _MAX_TRADES:
                     page = (await past.book_trades(book, limit=min(16 + 4 * len(lines), 1_000), after=after)).statement
                     lines, after = [*lines, *page.lines], page.next
-                    if not after or lines[-1].height <= (heights[book] if is_new else since[book]):
-                        tapes[book] = [line for line in lines if line.height <= heights[book]]
+                    if not after or lines[-1].height <= (height if since < 0 else since):
+                        tapes[book, since] = [line for line in lines if line.height <= height]
                         break
                 else:
-                    tapes[book] = Refusal(Cause.LIMIT, f"over {_MAX_TRADES} trades are unsent")
+                    tapes[book, since] = Refusal(Cause.LIMIT, f"over {_MAX_TRADES} trades are unsent")
 
     try:
-        if since:
+        if wanted:
             await market.patiently(read)
     except Refusal as refusal:
-        return dict.fromkeys(since, refusal)
+        return dict.fromkeys(wanted, refusal)
     return tapes

@@ -19,7 +19,7 @@ from p2pledger.services.fix.gateway.reports import mass_cancel_report
 from p2pledger.services.fix.gateway.rows import MASS_CANCEL, ON_DISCONNECT, Order, Request, State
 from p2pledger.services.fix.gateway.selection import PAGE, selected
 from p2pledger.services.fix.gateway.tenant import Tenant
-from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.message import ROUTING_TAGS, Message, Value
 from p2pledger.services.fix.tags import Tag
 
 _MIN_PAUSE_S: Final = 0.25
@@ -42,7 +42,8 @@ class MassCancel:
         if self._request != request.number:
             self._left = (await selected(tenant, self._market, self._session, message, request.number))[::-1]
             self._request = request.number
-        cancellation = packed(Message("F", {Tag.ClOrdID: request.identifier}, message.header))
+        route: dict[int, Value] = {tag: message.header.get(tag) for tag in ROUTING_TAGS}
+        cancellation = packed(Message("F", {Tag.ClOrdID: request.identifier}, route))
         with tenant.store.transaction():
             for _ in range(min(PAGE, len(self._left))):
                 order = self._records.order(self._left.pop())

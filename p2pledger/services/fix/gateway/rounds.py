@@ -33,6 +33,7 @@ import logging
 import os
 from collections.abc import Sequence
 from contextlib import closing, suppress
+from dataclasses import replace
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
@@ -41,17 +42,19 @@ from typing import Final
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.executions import Executions
 from p2pledger.client.api.outbox import Kept
+from p2pledger.client.api.queries import Questions
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Cancel
-from p2pledger.primitives.market.trading import CancelTradingOrder
+from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.trading import TradingOrderLine
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, refusal_of, symbol_of
 from p2pledger.services.fix.gateway.market import Market, is_transient
@@ -266,8 +269,23 @@ class Rounds:
                 message[tag] = message.get(tag) or first.get(tag)
         salt = salt_of(request.session, request.kind, request.reference)
         entered = await trading_order(market, message, request.account, salt, request.target, now_ms)
+        if message.header.flag(Tag.PossDupFlag) or message.header.flag(Tag.PossResend):
+            await self._require_no_original(request, entered)
         request.record = entered.id
         return entered
+
+    async def _require_no_original(self, request: Request, entered: EnterTradingOrder) -> None:
+        """The ledger refuses a resend by its salt only if it has its original's key. This looks for the other keys."""
+        for key in self._tenant.identifiers[self._session].lost_keys(request):
+            original = replace(entered, salt=salt_of(request.session, request.kind, key))
+            try:  # The node's own view, so that no resend waits for an index.
+                await Questions.view(self._market.client, TradingOrderLine, "trading_order", original.id)
+            except RequestFailed as error:
+                if error.code == "unknown_trading_order":
+                    continue
+                if error.code != "not_entitled":
+                    raise
+            raise Refusal(Cause.DUPLICATE, f"the ledger has an order with the ClOrdID {request.identifier}")
 
     async def _submit(self, signed: Sequence[Request]) -> None:
         market = self._market

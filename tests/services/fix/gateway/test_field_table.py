@@ -12,7 +12,7 @@ from p2pledger.services.fix import gateway
 from p2pledger.services.fix.gateway.config import VERSIONS
 from p2pledger.services.fix.gateway.field_table import TABLES, named
 from p2pledger.services.fix.gateway.fields import Refusal, require_supported
-from p2pledger.services.fix.message import Fields, Message
+from p2pledger.services.fix.message import ROUTING_TAGS, Fields, Message
 from p2pledger.services.fix.quickfix import read_dictionary
 from p2pledger.services.fix.standard import standard_dictionary
 from p2pledger.services.fix.tags import Tag
@@ -80,6 +80,21 @@ def test_each_published_field_is_applied_descriptive_or_refused_by_name(shared_d
             for count in groups:
                 layout = layout.members[count] if layout and count in layout.members else None
             assert layout is None or tag in layout.members, f"the built-in dictionary lacks {name}"
+
+
+@versions
+def test_each_published_header_field_has_a_use(shared_data, version):
+    """The session layer's tests show the first two kinds. The rest describe the message's way or its encoding."""
+    of_session = """BeginString BodyLength MsgType SenderCompID TargetCompID MsgSeqNum SendingTime PossDupFlag
+        PossResend OrigSendingTime ApplVerID"""
+    refused = "SecureDataLen SecureData"
+    descriptive = "LastMsgSeqNumProcessed XmlDataLen XmlData MessageEncoding NoHops ApplExtID CstmApplVerID"
+    known = {*(Tag[name] for name in f"{of_session} {refused} {descriptive}".split()), *ROUTING_TAGS}
+    official, built_in = published(shared_data, version)[0], standard_dictionary(VERSIONS[version])
+    assert set(official.header.members) <= known.intersection(built_in.header.members)
+    for kind in TABLES.keys() - {"H"}:
+        with pytest.raises(Refusal, match=r"DeliverToCompID \(128\)"):
+            require_supported(Message(kind, {}, {Tag.DeliverToCompID: "ELSEWHERE"}))
 
 
 def test_the_tables_have_only_published_fields_under_their_names(shared_data):

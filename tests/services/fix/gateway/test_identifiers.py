@@ -6,13 +6,15 @@ from contextlib import closing
 from datetime import UTC, datetime, timedelta
 
 import pytest
+import trio
 
 from p2pledger.services.fix.gateway import identifiers
+from p2pledger.services.fix.gateway.following import Follower
 from p2pledger.services.fix.gateway.rows import Rows
 from p2pledger.services.fix.settings import Clock
 from p2pledger.services.fix.store import FILE, Store
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import VENUE, session
+from tests.services.fix.gateway.market import SHARE, VENUE, session
 
 pytestmark = pytest.mark.slow
 NORTH, SOUTH = {"OnBehalfOfCompID": "NORTH"}, {"OnBehalfOfCompID": "SOUTH"}
@@ -51,9 +53,13 @@ async def test_each_firm_has_its_own_identifiers_orders_and_answers(site, monkey
 
         sides = {"Side": 1, "Account": "broker-1"}, {"Side": 2, "Account": "broker-2"}
         hub.trade("T", *sides, header=NORTH)
-        await hub.expect("AR", TrdRptStatus=0)
+        block = (await hub.expect("AR", TrdRptStatus=0))[Tag.ExecID]
         hub.trade("U", *sides, header=SOUTH, TradeReportTransType=1, TradeReportRefID="T")
         await hub.expect("AR", "no trade T", TrdRptStatus=1)
+        hub.allocate("J", block, {"broker-1": 100}, header=SOUTH, Symbol=SHARE)
+        await hub.expect("P", "another firm", AllocStatus=1)
+        hub.trade("T", *sides, header=SOUTH)
+        assert (await hub.expect("AR", TrdRptStatus=0))[Tag.ExecID] != block
 
 
 async def test_an_order_identifier_reaches_no_other_firms_order(site):
@@ -175,3 +181,63 @@ async def test_a_finished_orders_identifier_is_free_on_a_later_local_day(site, m
             one.order("1", "buy", 5, "10", TransactTime=morning)
             await one.report("1", "8", "2", 5, 0, OrdRejReason=6)
     assert (await site.levels())["1", "10.00"][1] == "90"
+
+
+async def test_a_resend_after_midnight_does_not_trade_again_with_an_empty_store(site, monkeypatch):
+    now = datetime.now(UTC)
+    tenant = site.tenant(VENUE, session("HUB", ["broker-1"], reuse_order_ids=True))
+    await site.enter("broker-2", "sell", 100, "10")
+    async with site.gateway(tenant), site.trader("HUB") as hub:
+        hub.order("1", "buy", 5, "10", header=NORTH, TransactTime=now)
+        await hub.report("1", "0", "0", 0, 5)
+        await hub.report("1", "F", "2", 5, 0)
+    tomorrow = move_clock(monkeypatch, now + timedelta(days=1))
+    async with site.gateway(tenant, store="empty"), site.trader("HUB") as hub:
+        hub.order("1", "buy", 5, "10", header=NORTH | RESENT, TransactTime=tomorrow)
+        await hub.report("1", "8", "8", 0, 0, OrdRejReason=6)
+        hub.order("1", "buy", 2, "10", header=SOUTH | RESENT, TransactTime=tomorrow)  # Its original never arrived.
+        await hub.report("1", "0", "0", 0, 2)
+    assert (await site.levels())["1", "10.00"][1] == "93"
+
+
+async def test_a_firms_order_from_a_release_without_firms_does_not_trade_again_with_an_empty_store(site):
+    tenant = site.tenant(VENUE, session("HUB", ["broker-1"]))
+    async with site.gateway(tenant), site.trader("HUB") as hub:
+        hub.order("A", "buy", 1, "9")  # That release gave a firm's order this salt.
+        await hub.report("A", "0", "0", 0, 1)
+        hub.order("A", "buy", 1, "9", header=SOUTH | RESENT)  # This store knows whose it is.
+        await hub.report("A", "0", "0", 0, 1)
+    async with site.gateway(tenant, store="empty"), site.trader("HUB") as hub:
+        hub.order("A", "buy", 1, "9", header=NORTH | RESENT)
+        await hub.report("A", "8", "8", 0, 0, OrdRejReason=6)
+    assert await site.references() == ["A", "A"]
+
+
+async def test_an_order_that_is_recovered_late_does_not_take_the_identifier_of_a_newer_one(site, monkeypatch):
+    tenant, run, may_follow = (
+        site.tenant(VENUE, session("ONE", ["broker-1"], reuse_order_ids=True)),
+        Follower.run,
+        trio.Event(),
+    )
+    async with site.gateway(tenant):
+        pass
+    shutil.copytree(site.folder / "store", site.folder / "backup")
+    async with site.gateway(tenant), site.trader("ONE") as one:
+        one.order("1", "buy", 5, "9", TimeInForce=3)
+        await one.report("1", "0", "0", 0, 5)
+        await one.report("1", "4", "4", 0, 0)
+
+    async def late(follower):
+        await may_follow.wait()
+        await run(follower)
+
+    monkeypatch.setattr(Follower, "run", late)
+    tomorrow = move_clock(monkeypatch, datetime.now(UTC) + timedelta(days=1))
+    async with site.gateway(tenant, store="backup"), site.trader("ONE") as one:
+        one.order("1", "buy", 7, "9", TransactTime=tomorrow)
+        await one.expect_nothing_more()
+        may_follow.set()
+        while (await one.next())[Tag.OrderQty] != "7":
+            pass
+        one.cancel("2", "1", "buy", TransactTime=tomorrow)
+        await one.report("2", "4", "4", 0, 0, OrderQty=7)

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from p2pledger import Cluster
-from p2pledger.client.api.client import RequestFailed
+from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.cluster.readers import decision
 from p2pledger.services.fix.gateway import inquiries, market, market_data
 from p2pledger.services.fix.message import Message
@@ -175,6 +175,53 @@ async def test_a_slow_client_gets_one_update_and_old_prices_are_never_resent(sit
             async with site.trader("ONE", reset_on_logon=True) as one:
                 one.market_data("M", 1, depth=1)
                 assert not (await one.expect("W", NoMDEntries=1)).header.flag(Tag.PossResend)
+
+
+async def test_a_slow_client_that_misses_too_many_trades_ends_no_other_subscription(site, monkeypatch):
+    monkeypatch.setattr(market_data, "_MAX_TRADES", 8)
+    await site.enter("broker-2", "sell", 100, "10")
+    slow_ones, read_book = set(), Client.book
+    monkeypatch.setattr(Session, "is_congested", property(lambda x: x.settings.target_comp_id in slow_ones))
+
+    async def trade_first(*arguments, **more):
+        """Both subscriptions lack a trade when the slow client has caught up with its reading."""
+        await site.enter("broker-1", "buy", 1, "10")
+        return await read_book(*arguments, **more)
+
+    async with site.gateway(viewers(site, "SLOW", "FAST")), site.trader("SLOW") as slow, site.trader("FAST") as fast:
+        screen = Screen()
+        for trader in slow, fast:
+            trader.market_data("M", 1, "012")
+            screen.apply(await trader.expect("W"))
+        slow_ones.add("SLOW")
+        bid = "enter_trading_order", {"by": "broker-1", "book": site.book, "side": "buy", "quantity": 1, "price": "10"}
+        for count in 8, 16, 24, 32:
+            (await site.ledger.all_of([bid] * 8)).check()
+            await screen.follow(fast, await site.levels(), count)
+        monkeypatch.setattr(Client, "book", trade_first)
+        slow_ones.clear()
+        while (last := await slow.next()).type == "X":
+            pass
+        assert (last.type, "trades are unsent" in last[Tag.Text]) == ("Y", True)
+        monkeypatch.setattr(Client, "book", read_book)
+        await site.enter("broker-1", "buy", 1, "9")
+        while ("0", "9.00") not in screen.levels:
+            screen.apply(await fast.next())
+        assert len(screen.trades) > 32
+
+
+async def test_a_subscription_follows_a_call_and_its_auction(site):
+    async with site.gateway(viewers(site, "ONE")), site.trader("ONE") as one:
+        one.market_data("M", 1, "012")
+        screen = Screen()
+        screen.apply(await one.expect("W"))
+        (await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="call")).check()
+        await site.enter("broker-1", "buy", 5, "10.10")
+        await site.enter("broker-2", "sell", 3, "9.90")
+        await screen.follow(one, {("0", "10.10"): ("10.10", "5", "1"), ("1", "9.90"): ("9.90", "3", "1")}, 0)
+        (await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="continuous")).check()
+        await screen.follow(one, {("0", "10.10"): ("10.10", "2", "1")}, 1)
+        assert screen.trades == [("10.10", "3")]
 
 
 async def test_a_closed_network_shows_prices_without_names_and_an_outage_ends_a_subscription(tmp_path, monkeypatch):

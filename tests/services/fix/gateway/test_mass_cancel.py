@@ -6,13 +6,16 @@ from collections import defaultdict
 import pytest
 import trio
 
+from p2pledger import Cluster
+from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.bulk import BulkCalls
 from p2pledger.services.fix.gateway import inquiries, mass_cancel
 from p2pledger.services.fix.gateway.mass_cancel import MassCancel
 from p2pledger.services.fix.gateway.rounds import Rounds
 from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import BOND, PATIENCE_S, SHARE, VENUE, session
+from tests.services.fix.gateway.market import BOND, PATIENCE_S, SHARE, VENUE, Site, opening, session
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -263,3 +266,36 @@ async def test_a_restored_store_cancels_the_orders_that_it_recovers(site):
         await one.report("B", "5", "0", 0, 2)
     async with site.gateway(careful(site), store="backup"):
         await site.until_empty()
+
+
+async def test_cancel_on_disconnect_ends_many_orders_of_a_frozen_account_during_a_stop(tmp_path):
+    count, members = sized(300, full=3_000), [MemberPlan(name, ("regulator",)) for name in ("CSRC", "CBIRC")]
+    async with Cluster([VENUE], directory=tmp_path / "c", index=True, processes=False, members=members) as cluster:
+        site = Site(cluster.directory, tmp_path, await cluster.ledger())
+        (await site.ledger.all_of(opening())).check()
+        await site.list_book()
+        regulators = {"authority": "CSRC", "approver": "CBIRC", "expires_ms": "2d", "document": "ab" * 32}
+        async with site.gateway(careful(site)):
+            async with site.trader("ONE") as one:
+                for number in range(count):
+                    one.order(f"N{number}", "buy", 1, "1", TimeInForce=1)
+                for _ in range(count):
+                    await one.expect("8", ExecType=0)
+                (await site.ledger.do("order", power="freeze", party="broker-1", **regulators)).check()
+                (await site.ledger.do("stop_market", **regulators)).check()
+            await site.until_empty()
+
+
+async def test_the_cancellations_of_a_mass_cancel_keep_only_the_route_of_its_header(site):
+    """Otherwise one large request would be stored once for each order."""
+    tenant = site.tenant(VENUE, session("ONE", ["broker-1"], request_quota_mib=1))
+    async with site.gateway(tenant), site.trader("ONE") as one:
+        for name in "ABCDEFGH":
+            one.order(name, "buy", 1, "9")
+            await one.report(name, "0", "0", 0, 1)
+        one.mass_cancel("Q", header={"XmlData": "x" * 200_000, "SenderSubID": "RISK"})
+        await one.expect("r", TotalAffectedOrders=8)
+        for _ in range(8):
+            assert (await one.report("Q", "4", "4", 0, 0)).header[Tag.TargetSubID] == "RISK"
+        one.order("I", "buy", 1, "9")
+        await one.report("I", "0", "0", 0, 1)

@@ -4,9 +4,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.services.fix.message import format_timestamp
 from p2pledger.services.fix.tags import Tag
-from tests.services.fix.gateway.market import VENUE, session
+from tests.services.fix.gateway.market import CASH, VENUE, session
 
 pytestmark = pytest.mark.slow
 
@@ -77,3 +78,18 @@ async def test_a_fill_names_its_parties_its_local_dates_and_its_market(site):
         assert parties(await one.report("A", "F", "1", 2, 3, **same)) == [("11", "ANN"), ("122", "ALGO"), *known]
         await copy.report("A", "0", "0", 0, 5)
         assert parties(await copy.report("A", "F", "1", 2, 3, **same)) == [("11", "ANN"), *known]
+
+
+@pytest.mark.parametrize(("name", "is_shown"), [("Société {}", True), ("中国国际金融股份有限公司{}", False)])
+async def test_a_fill_names_a_party_in_full_or_by_its_account(site, name, is_shown):
+    """A clipped name could be another party's."""
+    name, key = name.format(site.symbol), KeyFile.load(site.directory / "keys" / "broker-2.json").keypair
+    account = (await site.ledger.do("open", opener="CCDC", policy=f"1 of {key.public_key.hex()}")).check().made
+    entry = {"party": account, "name": name, "country": "CN", "roles": "investor"}
+    (await site.ledger.do("register_party", sponsor="CCDC", **entry)).check()
+    (await site.ledger.transfer("broker-2", account, CASH, 100)).check()
+    await site.enter(account, "buy", 1, "10")
+    async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
+        one.order("A", "sell", 1, "10")
+        await one.report("A", "0", "0", 0, 1)
+        assert ("17", name if is_shown else account) in parties(await one.report("A", "F", "2", 1, 0))
