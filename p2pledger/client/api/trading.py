@@ -365,10 +365,11 @@ class TradingCalls(LedgerBase):
             raise InvalidInput(f"{side!r} is no side", where="side", hint="Write buy or sell", code="bad_field")
         outcomes: dict[str, Outcome] = {}
         names = await self._names_with(who, fresh=True)
+        signer = await self._account(by, names) if by else b""
         for _ in range(_MAX_PASSES):
             listed = (await self._answered(lambda: trading_orders_of(self.client, names, who, book))).statement.lines
             lines = [each for each in listed if side.lower() in ("", each.side) and each.order.hex() not in outcomes]
-            fields = [{"order": x.order.hex(), "by": by or (x.account if who else x.venue).hex()} for x in lines]
+            fields = [{"order": x.order.hex(), "by": (signer or (x.account if who else x.venue)).hex()} for x in lines]
             items = [("cancel_trading_order", each) for each in fields]
             found = await cast("BulkCalls", self).each_of(items, timeout_s=timeout_s)
             replaced = {}
