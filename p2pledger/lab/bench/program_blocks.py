@@ -6,7 +6,9 @@ budget exactly, so a block's time is scaled from the gas that it has used.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from statistics import median
 from typing import Final
@@ -14,7 +16,7 @@ from typing import Final
 from p2pledger.engine.ledger.gas import GAS_PER_MS
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.lab.bench.chain import START_MS, Chain
-from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_programs
+from p2pledger.lab.bench.slow_programs import LARGE_CODE, PRICE_NAME, creation_code, slow_deployments, slow_programs
 from p2pledger.market.conditions.permissions import MOST_PERMISSIONS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
@@ -38,7 +40,7 @@ _ALLOWANCES: Final = tuple(Allowance(money, 1) for money in _MONEYS[:MAX_ALLOWAN
 
 @dataclass(frozen=True, slots=True)
 class SlowBlock:
-    """A block of ``calls`` of one program. The times are for ``BUDGET_GAS``."""
+    """A block of ``calls``, or deployments, of one program. The times are for ``BUDGET_GAS``."""
 
     name: str
     calls: int
@@ -73,14 +75,27 @@ class _Ledger(Chain):
 
     def call(self, program: bytes, limits: list[int]) -> tuple[list[int], float]:
         """Execute one block with a call for each gas limit. Return the gas of each run, and the seconds."""
-        calls = [self.signed(CallProgram(_BROKER, program, b"", limit, _ALLOWANCES), "broker") for limit in limits]
+        calls = [CallProgram(_BROKER, program, b"", limit, _ALLOWANCES) for limit in limits]
+        return self._run(calls, ("returned", "reverted"))
+
+    def deploy_all(self, creation: bytes, limits: list[int]) -> tuple[list[int], float]:
+        """Like ``call``, with deployments."""
+        salts = [next(self._program_salts).to_bytes(16, "big") for _ in limits]
+        deployments = [
+            DeployProgram(_BROKER, salt, "Slow", creation, limit, _ALLOWANCES, slots=1)
+            for salt, limit in zip(salts, limits, strict=True)
+        ]
+        return self._run(deployments, ("returned", "out_of_gas"))
+
+    def _run(self, operations: Sequence[Operation], statuses: tuple[str, ...]) -> tuple[list[int], float]:
+        calls = [self.signed(each, "broker") for each in operations]
         outcome, seconds = self.block(START_MS, calls, may_fail=True)
         used = []
         for data in calls:
             signed = SignedTransaction.decode(data, limit_bytes=len(data))
             row = self.version.get(Table.REPLAY, replay_key(signed.transaction.valid_until, signed.id))
             for status, gas, *_ in ReplayRow.decode(row).runs if row else ():  # A call may not have fitted.
-                assert status in ("returned", "reverted"), outcome.rules
+                assert status in statuses, outcome.rules
                 used.append(gas)
         return used, seconds
 
@@ -101,14 +116,19 @@ def measure(only: str, rounds: int, gas: int) -> list[SlowBlock]:
         if only.lower() in name.lower():
             program = ledger.deploy(code)
             limit = min(gas, MAX_GAS) if loops else ledger.call(program, [MAX_GAS])[0][0]
-            blocks[name] = ledger, program, [limit] * max(1, gas // limit)
+            blocks[name] = partial(ledger.call, program, [limit] * max(1, gas // limit))
+    deployments = list(slow_deployments())
+    for name, creation, limit in deployments:
+        if only.lower() in name.lower():
+            blocks[name] = partial(_Ledger().deploy_all, creation, [min(gas, limit)] * max(1, gas // limit))
     if not blocks:
-        hint = f"The programs are: {'; '.join(case[1] for case in cases)}"
+        names = [case[1] for case in cases] + [name for name, _, _ in deployments]
+        hint = f"The programs are: {'; '.join(names)}"
         raise InvalidInput(f"no program's name contains {only!r}", hint=hint, code="usage")
     calls, times = {}, {name: list[float]() for name in blocks}
     for number in range(rounds + 1):
-        for name, (ledger, program, limits) in blocks.items():
-            used, seconds = ledger.call(program, limits)
+        for name, run_block in blocks.items():
+            used, seconds = run_block()
             calls[name] = len(used)
             if number:  # The first round fills the storage, whose slots are cheaper to change than to add.
                 times[name].append(1e9 * seconds / sum(used))

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from p2pledger import core
 from p2pledger.lab.bench.assembler import assemble
-from p2pledger.primitives.market.programs import MAX_CODE_BYTES, address_of
+from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_GAS, address_of
 
 PRICE_NAME: Final = "SHIBOR"
 
@@ -116,3 +116,20 @@ def _short() -> Iterator[SlowProgram]:
 def slow_programs(asset: bytes, bank: bytes, large: Sequence[bytes]) -> list[SlowProgram]:
     """Each program holds ``asset``. ``bank`` has published a price, and the programs ``large`` have ``LARGE_CODE``."""
     return [*_arithmetic(), *_memory(), *_host(asset, bank, large), *_short()]
+
+
+def slow_deployments() -> Iterator[tuple[str, bytes, int]]:
+    """Yield the name, the creation code and the gas limit of the deployments whose scans are slowest."""
+    for name, piece in (
+        ("arithmetic", assemble("ADDRESS ADD")),
+        ("block values", assemble("BASEFEE BLOBHASH BLOBHASH BLOBHASH POP")),
+        ("calls", assemble("STATICCALL")),
+        ("jump destinations", b"\x5b"),
+    ):
+        # Two ways with different stacks lead into the body, so it is scanned twice.
+        head = assemble("GAS @body JUMPI 0 body:")
+        code = (head + piece * MAX_CODE_BYTES)[:MAX_CODE_BYTES]
+        yield f"deployments of {name}", creation_code(code), MAX_GAS
+    copies = " ".join(f"{2**bit} 0 {2**bit} MCOPY" for bit in range(14))
+    computed = assemble(f"0x5b 0 MSTORE8 {copies} 8192 0 16384 MCOPY {MAX_CODE_BYTES} 0 RETURN")
+    yield "deployments that run out of gas in the scan", computed, 300_000

@@ -90,6 +90,8 @@ class Scan:
         self.zeros: dict[str, int] = {}
         self.returned: dict[tuple[int, int], None] = {}
         self.steps = len(code) // 8  # For finding the destinations.
+        if self.steps > max_steps:
+            return
         self._code, self._selectors, self._max_steps = code, selectors, max_steps
         self._destinations = jump_destinations.__wrapped__(code)  # Its cache is for code that runs.
         self._constants = {0, _SYSTEM, *_PRECOMPILES, *self._destinations}
@@ -106,6 +108,8 @@ class Scan:
 
     def _follow_all(self, starts: frozenset[int] | set[int]) -> None:
         for pc in sorted(starts):
+            if self.missing is not None or self.steps > self._max_steps:
+                return
             if pc < self._data_start and pc not in self._reached:
                 self._pending.append((pc, ()))
                 self._follow_pending()
@@ -185,8 +189,7 @@ class Scan:
                         self.returned[copied[1], copied[1] + copied[2]] = None
                     return None
                 case "INVALID":
-                    if opcode != 0xFE:
-                        self.missing = Need(_INSTRUCTIONS.get(opcode, f"the instruction {opcode:#04x}"), at)
+                    self.missing = missing_instruction(code, at)
                     return None
                 case _ if name in _WRITES:
                     memory = self._written(memory, operands[_WRITES[name]])
@@ -223,6 +226,13 @@ class Scan:
             if word >= 0 and (selector := word.to_bytes(32, "big")[28:]) not in self._selectors:
                 return f"the ledger function 0x{selector.hex()}"
         return ""
+
+
+def missing_instruction(code: bytes, pc: int) -> Need | None:
+    """Return the instruction at a position if the machine lacks it."""
+    if pc >= len(code) or code[pc] == 0xFE or INSTRUCTIONS[code[pc]][0] != "INVALID":
+        return None
+    return Need(_INSTRUCTIONS.get(code[pc], f"the instruction {code[pc]:#04x}"), pc)
 
 
 def _offset(word: int) -> int:

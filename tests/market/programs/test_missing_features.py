@@ -7,11 +7,16 @@ import pytest
 
 from p2pledger.client.api.program_calls import prepare_deployment
 from p2pledger.client.programs.compiler import SUPERSEDED, TEMPLATE_FOLDER, TEMPLATES, compile_file, compile_source
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.gas import GasBudget
+from p2pledger.engine.ledger.rule import Refused
+from p2pledger.market.catalogue import RULES
 from p2pledger.market.features.programs.host import SYSTEM_FUNCTIONS
+from p2pledger.market.features.programs.running import SCAN_GAS
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.bytecode import LEDGER_FUNCTIONS, Scan, scan_deployment
-from p2pledger.primitives.market.programs import MAX_CODE_BYTES, Allowance, DeployProgram
+from p2pledger.primitives.market.bytecode import LEDGER_FUNCTIONS, Scan, scan_deployment, selectors_of
+from p2pledger.primitives.market.programs import MAX_CODE_BYTES, MAX_GAS, Allowance, DeployProgram
 from p2pledger.primitives.notation.values import Names
 from tests.market.market_world import CASH, account, founded
 from tests.market.programs import assembly as asm
@@ -99,10 +104,41 @@ def test_clients_find_code_that_is_returned_from_free_memory():
     assert scan_deployment(creation + b"\xff").missing.name.startswith("SELFDESTRUCT")
 
 
-def test_the_gas_limit_bounds_the_scan(world):
-    blocks = b"\x5b\x5f\x50" * (MAX_CODE_BYTES // 3)
-    world.refuse("out_of_gas", deployment(world, blocks, gas=300_000), "broker")
-    world.do(deployment(world, blocks), "broker")
+def gas_used(world, operation):
+    """Run a deployment without keeping it. Return the charge to the block, and the refusal's reason."""
+    books, place, reason = Books(world.version), replace(world.place, gas=GasBudget()), None
+    try:
+        RULES[DeployProgram].execute(books, operation, place)
+    except Refused as refusal:
+        reason = refusal.reason.name.lower()
+    return place.gas.spent, reason
+
+
+def test_the_gas_that_the_constructor_leaves_bounds_the_scan(world):
+    code = b"\x5b\x5f\x50" * 1_000
+    needed, reason = gas_used(world, deployment(world, code))
+    assert (reason, needed > SCAN_GAS * Scan(code, ()).steps) == (None, True)
+    assert gas_used(world, deployment(world, code, gas=needed)) == (needed, None)
+    assert gas_used(world, deployment(world, code, gas=needed - 1)) == (needed - 1, "out_of_gas")
+    burning = "again: 1000 GAS GT @again JUMPI"
+    assert gas_used(world, deployment(world, code, burning)) == (MAX_GAS, "out_of_gas")
+
+
+def test_a_refused_deployment_is_charged_for_its_scan(world):
+    code = b"\x5f\x50" * 1_000
+    used, _ = gas_used(world, deployment(world, code + b"\0"))
+    assert gas_used(world, deployment(world, code + b"\xff")) == (used, "program_fault")
+
+
+def test_a_scan_stops_at_its_bound():
+    code = b"\x5b" * MAX_CODE_BYTES
+    assert Scan(code, (), 0).steps == MAX_CODE_BYTES // 8
+    assert 5_000 < Scan(code, (), 5_000).steps < 5_030
+
+
+def test_a_constructor_that_halts_at_a_missing_instruction_is_told_its_name(world):
+    operation = replace(deployment(world, b"\0"), bytecode=LACKING["CREATE ("])
+    assert world.refuse("program_fault", operation, "broker").startswith("needs CREATE (")
 
 
 def test_the_scan_of_any_code_ends_within_steps_in_proportion():
@@ -127,6 +163,9 @@ def test_a_template_needs_nothing_that_is_missing(name):
     scan = scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode)
     assert (scan.missing, scan.zeros) == (None, {})
     assert scan.steps > 400
+    [(start, end)] = Scan(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, selectors_of(6)).returned
+    # Code of this kind deploys at the largest size too, and leaves gas for its constructor.
+    assert SCAN_GAS * scan.steps * MAX_CODE_BYTES // (end - start) < MAX_GAS - 500_000
     assert scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, 5).missing is None
 
 

@@ -18,8 +18,8 @@ from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 CALL_GAS: Final = 15_000
 """It also pays for loading the called program, of any size. The machine charges for other programs."""
 BYTE_GAS: Final = 4
-SCAN_GAS: Final = 30
-"""For each step of the scan of a deployment's code."""
+SCAN_GAS: Final = 45
+"""For each step of the scan of a deployment's code. At this price a scan is no slower than the slowest program."""
 MAX_EVENTS: Final = 64
 MAX_EVENT_BYTES: Final = 16_384
 """Of one run, with 32 for each topic and for each event."""
@@ -72,7 +72,7 @@ def run(
         message = core.evm.Message(message.sender, message.target, message.data, gas, 0, *message[5:])
         result = _execute(host, place, message)
         if message.code is not None and place.has(Gate.PROGRAM_NEEDS_ARE_CHECKED):
-            result, lacked = _scanned(host, place, message.code, limit, result)
+            result, lacked = _scanned(host, place, message.code, result)
     budget.charge(-result.gas_left)
 
     status, output, failure = _STATUSES[result.status], result.output, ""
@@ -104,25 +104,28 @@ def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core
     raise error
 
 
-def _scanned(
-    host: Host, place: BlockContext, creation: bytes, gas_limit: int, result: core.evm.Result
-) -> tuple[core.evm.Result, str]:
+def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.Result) -> tuple[core.evm.Result, str]:
     """Fail a deployment whose code needs something that the machine lacks, and name that.
 
     A constructor has shown what it needs by running. It is scanned only to explain a failure without a reason.
+    The gas that it has left bounds the scan and pays for it, whatever the verdict.
     """
-    from p2pledger.primitives.market.bytecode import Scan, selectors_of  # Most processes never see a deployment.
+    # Most processes never see a deployment.
+    from p2pledger.primitives.market.bytecode import Scan, missing_instruction, selectors_of
 
     statuses, has_returned = core.evm.Status, result.status == core.evm.Status.RETURNED
     if result.status == statuses.OUT_OF_GAS or len(result.output) > (MAX_CODE_BYTES if has_returned else 0):
         return result, ""
-    # The limit bounds the scan, and not the gas left: a constructor may use up nearly all of it.
-    scan = Scan(result.output if has_returned else creation, selectors_of(place.rules_version), gas_limit // SCAN_GAS)
-    result = result._replace(gas_left=max(result.gas_left - SCAN_GAS * scan.steps, 0))
-    if has_returned and (scan.missing or SCAN_GAS * scan.steps > gas_limit):
+    code = result.output if has_returned else creation
+    scan = Scan(code, selectors_of(place.rules_version), result.gas_left // SCAN_GAS)
+    gas_left = result.gas_left - SCAN_GAS * scan.steps
+    result = result._replace(gas_left=max(gas_left, 0))
+    if has_returned and (scan.missing or gas_left < 0):
         host.undo(0)
         result = result._replace(status=statuses.UNAVAILABLE if scan.missing else statuses.OUT_OF_GAS, output=b"")
-    return result, f"needs {scan.missing.name} at position {scan.missing.pc}" if scan.missing else ""
+    # A constructor that halts at a missing instruction leaves no gas for a scan.
+    need = scan.missing or (None if has_returned else missing_instruction(creation, result.pc))
+    return result, f"needs {need.name} at position {need.pc}" if need else ""
 
 
 def _store(host: Host, place: BlockContext, program: bytes, result: core.evm.Result, *, is_deployment: bool) -> str:
