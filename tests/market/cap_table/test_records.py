@@ -5,9 +5,18 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.cap_table.records import RecordRow
-from p2pledger.primitives.market.cap_table import AddRecord, EndRecord, RecordEnding, RecordKind, VestRecord
+from p2pledger.primitives.market.cap_table import (
+    AddRecord,
+    EndRecord,
+    ImportedHolding,
+    IssueImported,
+    RecordEnding,
+    RecordKind,
+    VestRecord,
+)
 from tests.market.cap_table.company import ALICE, BOB, CAROL, DAVE, ISSUER, company, journal, records, table
 from tests.market.cap_table.test_certificates import close
+from tests.market.cap_table.test_history import PREFERRED, history, importing
 from tests.market.market_world import BOND, DAY_MS, SHARE, START_MS
 from tests.market.reorganising import MANDATORY, outturn, reorganise, with_outturns
 
@@ -67,6 +76,17 @@ def test_ended_and_expired_records_leave_the_state():
     assert [each.note for each in journal(world)[-3:]] == ["transfer: A", "conversion: CS-1", "cancellation"]
     world.pass_days(9)
     assert list(world.books.rows(RecordRow)) == []
+
+
+def test_a_warrant_that_expires_in_a_long_import_leaves_the_state_after_it():
+    world = importing()
+    world.do(history(3, replace(WARRANT, asset=PREFERRED, expiry_day=18_500)), "issuer")
+    world.pass_days(65)
+    world.do(history(4, SAFE), "issuer")
+    assert len(list(world.books.rows(RecordRow))) == 2
+    world.do(IssueImported(ISSUER, (ImportedHolding(PREFERRED, ALICE),)), "issuer")
+    world.pass_days(30)
+    assert [row.terms.label for _, row in world.books.rows(RecordRow)] == ["SAFE-1"]
 
 
 @pytest.mark.parametrize(

@@ -66,9 +66,14 @@ def _grant(room):
 
 def _of_record(room, kind):
     labels = [row.terms.label for _, row in room.books.rows(RecordRow)]
+    if kind is operations.AddRecord and room.one_in(5):
+        return kind(ISSUER, f"S-{room.salt()[-4:].hex()}", operations.RecordKind.SAFE, room.person(), paid="5000 USD")
     if kind is operations.AddRecord or not labels:
         terms = f"W-{room.salt()[-4:].hex()}", operations.RecordKind.WARRANT, room.person(), SHARE, 480
-        return operations.AddRecord(ISSUER, *terms, expiry_day=room.pick((0, room.today + 2)), months=8)
+        start_day = room.today - room.pick((0, 58, 200))
+        return operations.AddRecord(
+            ISSUER, *terms, expiry_day=room.pick((0, room.today + 2)), start_day=start_day, months=8
+        )
     if kind is operations.VestRecord:
         return kind(ISSUER, room.pick(labels), asset=SHARE, accelerated=room.amount(480))
     return kind(ISSUER, room.pick(labels))

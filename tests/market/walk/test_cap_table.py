@@ -1,13 +1,25 @@
 """A short walk that dwells on cap tables."""
 
+from dataclasses import replace
+
 import pytest
 
-from p2pledger.primitives.market.cap_table import CAP_TABLE_OPERATIONS, ExerciseOptions, GrantOptions, SetShareClass
-from p2pledger.primitives.market.orders import StopMarket
+from p2pledger.primitives.market.cap_table import (
+    CAP_TABLE_OPERATIONS,
+    AddRecord,
+    EndRecord,
+    ExerciseOptions,
+    GrantOptions,
+    RecordLeaver,
+    SetShareClass,
+    VestRecord,
+)
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, SHARE, account
+from tests.market.reorganising import MANDATORY, Kind, outturn, terms_of
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
-from tests.market.walk.walker import Walker
+from tests.market.walk.walker import Walker, cached_rows
 
 
 @pytest.mark.slow
@@ -37,3 +49,53 @@ def test_the_books_know_the_extra_day_of_options_that_expire_in_a_stop():
         walker.send([room.transaction(operations)] if operations else [], time_ms)
     walker.finish()
     assert walker.tally.others["exercises that were checked"] == 1
+
+
+def walk_with_records(seed):
+    """Records and leavers meet a split, a freeze, a reverse split and a merger of their class."""
+    walker = Walker.on("pos", SeededDice.of(seed), Tally(), is_fast=True)
+    room, regulators = walker.room, (account("regulator"), account("court"))
+    kinds = AddRecord, AddRecord, VestRecord, EndRecord, GrantOptions, GrantOptions, RecordLeaver, ExerciseOptions
+
+    def send(*operations):
+        outcome = walker.stage.block([room.transaction(list(operations))], room.now_ms)
+        assert not any(outcome.codes), (outcome.receipt(0), outcome.rules)
+
+    with cached_rows():
+        send(SetShareClass(SHARE, "A class", "S"))
+        merger = terms_of(Kind.MERGER, outturn(CASH, "0.01"))
+        for terms in (MANDATORY["split"], MANDATORY["reverse_split"], merger):
+            send(replace(terms, salt=room.salt(), record_day=room.today + 11))
+            if terms is MANDATORY["reverse_split"]:
+                send(Order(*regulators, room.salt(), Power.FREEZE, account=account("alice"), asset=SHARE))
+            for days in (1, 3, 7, 1, 1):
+                for _ in range(2):
+                    walker.fill(kinds)
+                walker.send([], room.now_ms + days * DAY_MS)
+        walker.pause(0)
+        walker.finish()
+    return walker.tally.others
+
+
+def test_records_and_leavers_agree_with_the_books_through_reorganisations():
+    counts = walk_with_records(0)
+    assert (counts["reorganisations: split"], counts["reorganisations: merger"]) == (2, 1)
+    assert counts["records that followed a split"]
+    assert counts["leavers whose windows ended"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "finding"),
+    [
+        ("records.follow_split", "shares and vested shares"),
+        ("records.delete_expired", "has expired, and keeps its row"),
+        ("records.apply_ending", "has ended, and keeps its row"),
+        ("leavers.apply_cancellation", "a leaver has"),
+        ("leavers.apply_leaver", "a leaver has"),
+    ],
+)
+def test_the_books_find_a_step_that_is_left_out(monkeypatch, name, finding):
+    monkeypatch.setattr(f"p2pledger.market.features.cap_table.{name}", lambda *_: None)
+    with pytest.raises(AssertionError, match=finding):
+        walk_with_records(0)

@@ -42,7 +42,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: CertificateRow |
 
 def _expire(books: Books, place: BlockContext, reference: bytes) -> int:
     """The reference is that of a warrant's record, or of a grant."""
-    records.delete_expired(books, reference)
+    records.delete_expired(books, place, reference)
     return grants.expire_options(books, place, reference)
 
 

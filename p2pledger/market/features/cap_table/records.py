@@ -236,11 +236,19 @@ def size_of(books: Books, row: RecordRow) -> tuple[Fraction, str]:
     return Fraction(amount or 0), currency
 
 
-def delete_expired(books: Books, reference: bytes) -> None:
-    """The journal needs no entry, because an expired record counts as absent."""
-    row = books.row(RecordRow, RecordRow.key(reference))
-    if row and (books.row(CompanyRow, CompanyRow.key(row.terms.company)) or CompanyRow()).is_live:
+def delete_expired(books: Books, place: BlockContext, reference: bytes) -> None:
+    """Delete an expired record, or try again later while an unfinished import may still need it.
+
+    The journal needs no entry, because an expired record counts as absent.
+    """
+    if (row := books.row(RecordRow, RecordRow.key(reference))) is None:
+        return
+    if (books.row(CompanyRow, CompanyRow.key(row.terms.company)) or CompanyRow()).is_live:
         books.put(RecordRow, RecordRow.key(reference), None)
+    else:
+        due_ms = place.time_ms + IMPORT_DAYS * DAY_MS
+        books.put(RecordRow, RecordRow.key(reference), replace(row, due_ms=due_ms))
+        schedule(books, due_ms, DueKind.OPTION_EXPIRY, reference)
 
 
 class _SignedByCompany:

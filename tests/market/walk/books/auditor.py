@@ -42,6 +42,7 @@ from tests.market.walk.books.ballots import Ballots
 from tests.market.walk.books.board import Board
 from tests.market.walk.books.cap_table import CapTables
 from tests.market.walk.books.channels import Channels
+from tests.market.walk.books.company_records import CompanyRecords
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.customers import Customers
 from tests.market.walk.books.cycles import Cycles
@@ -84,7 +85,7 @@ class Auditor:
         self._ballots = Ballots(self.counts)
         self._channels = Channels(self.counts)
         self._programs = Programs(self.counts)
-        self._cap_tables = CapTables(self.counts)
+        self._cap_tables, self._company_records = CapTables(self.counts), CompanyRecords(self.counts)
         self._offerings = Offerings(self.counts)
         self._pools = Pools(self.counts)
         self._votes = Votes(self.counts)
@@ -252,6 +253,7 @@ class Auditor:
         self._findings += self._programs.block(block)
         self._findings += self._board.block(block)
         self._findings += self._cap_tables.block(block)
+        self._findings += self._company_records.block(block)
         self._findings += self._offerings.block(block)
         self._findings += self._pools.block(block)
         self._findings += self._votes.block(block)

@@ -9,7 +9,7 @@ from math import ceil, inf
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
 from p2pledger.market.conditions.instruments import instrument_of, is_mirror
-from p2pledger.market.conditions.options import GrantRow
+from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure
 from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
@@ -28,7 +28,7 @@ from tests.market.market_world import DAY_MS
 
 
 @dataclass
-class _Grant:
+class Grant:
     terms: GrantOptions
     day: int
     exercised: int = 0
@@ -37,6 +37,7 @@ class _Grant:
     """All but the cancelled options."""
     grace_day: int = 0
     """The last day of exercise, if a stop, an outage or a closed register has moved it."""
+    has_left: bool = False
 
     def has_expired(self, day):
         return 0 < (self.grace_day or self.terms.expiry_day) < day
@@ -89,7 +90,23 @@ class CapTables:
                 self._grants.pop(event.grant, None)
         yield from self._certificates(block)
         yield from self._options(block)
+        yield from self._leavers(block)
         yield from _limits(block)
+
+    def _leavers(self, block):
+        """A leaver keeps the options that had vested, until the window ends."""
+        for label, grant in [each for each in self._grants.items() if each[1].has_left]:
+            asset = block.after.asset(grant.terms.asset)
+            has_ended = grant.has_expired(block.time_ms // DAY_MS)
+            if asset.flags & AssetFlag.CLOSED or (has_ended and block.has_backlog):
+                continue
+            row = grant_of(block.after, grant_id(asset.issuer, label))
+            kept, due = row.outstanding if row else 0, 0 if has_ended else grant.left - grant.exercised
+            if kept != due:
+                yield f"a leaver has {kept} options, not {due}"
+            if not due:
+                self._counts["leavers whose windows ended"] += has_ended and grant.left > grant.exercised
+                del self._grants[label]
 
     def _certificates(self, block):
         for _, row in block.after.rows(ClassRow):
@@ -118,13 +135,13 @@ class CapTables:
         for act in block.operations:
             grant = self._grants.get(getattr(act, "grant", None))
             if isinstance(act, GrantOptions) and not act.conditions and not act.allocation:
-                self._grants[act.grant] = _Grant(act, day, left=act.quantity)
+                self._grants[act.grant] = Grant(act, day, left=act.quantity)
             elif grant is None:
                 is_known &= not isinstance(act, ExerciseOptions)
             elif isinstance(act, RecordVesting):
                 grant.accelerated += act.accelerated
             elif isinstance(act, RecordLeaver):  # The walk's windows are in days, and for any reason.
-                grant.left, terms = grant.vested(day), grant.terms
+                grant.left, grant.has_left, terms = grant.vested(day), True, grant.terms
                 agreed = min([terms.expiry_day or inf, *(day + each.period for each in terms.windows)])
                 if 0 < act.last_day < agreed and not act.with_holder and grant.left > grant.exercised:
                     yield "the company has shortened a leaver's window"
