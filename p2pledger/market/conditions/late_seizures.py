@@ -86,12 +86,12 @@ def forget_seizures(books: Books, asset: bytes) -> None:
         books.put(LateSeizures, LateSeizures.key(asset), None)
 
 
-def is_record_date_held(books: Books, place: BlockContext) -> bool:
-    """Return whether the holders of income or of a vote have yet to be recorded in any closed register."""
+def is_record_date_held(books: Books, time_ms: int) -> bool:
+    """Return whether a closed register has yet to record holders for income or a vote that is dated up to a time."""
     closed = (key[1:17] for key, _ in books.rows(Closure))
     identifiers = (each for asset in closed for each in open_actions_of(books, asset) + vote_records_of(books, asset))
     actions = (require_action(books, each, or_for_vote=True) for each in identifiers)
-    return any(each.status is ActionStatus.ANNOUNCED and each.record_ms <= place.time_ms for each in actions)
+    return any(each.status is ActionStatus.ANNOUNCED and each.record_ms <= time_ms for each in actions)
 
 
 def record_former_holders(books: Books, identifier: bytes, row: ActionRow) -> ActionRow:

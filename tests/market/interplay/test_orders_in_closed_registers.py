@@ -313,3 +313,48 @@ def test_a_freeze_of_all_holders_is_refused_by_name_while_too_many_are_being_pai
     rule = f"action {merger.id.hex()[:8]} pays over 1 holders: freeze parties instead"
     world.refuse("order_too_wide", freezing(), *REGULATORS, rule=rule)
     world.do(by_authority(power=Power.FREEZE, party=ALICE, asset=SHARE), *REGULATORS)
+
+
+# A seizure that a conversion defers
+
+
+def with_deferred_seizure(monkeypatch, earlier, order=lambda _: seizing(400)):
+    """The conversion is parked past a record date before the order, which pays 0.05, and one after it, for 0.01."""
+    world, (terms, asset, _) = market(), EARLIER[earlier]
+    faults, made = Faults(monkeypatch, world), order(world)
+    faults.park(announce(world, terms), Step.CONVERT_POSITIONS)
+    funded(world, asset, TODAY + 1)
+    funded(world, asset, TODAY + 3, amount=1, funding=1_000_000)
+    run_to(world, at(TODAY + 2, 9))
+    world.do(made, *REGULATORS)
+    run_to(world, at(TODAY + 5, 9))
+    return world, faults, made
+
+
+@pytest.mark.parametrize("earlier", ["split", "merger"])
+@pytest.mark.parametrize(("asset", "quantity"), [(SHARE, 400), (SHARE, 0), (b"", 0)])
+def test_a_deferred_seizure_counts_from_its_own_time(monkeypatch, earlier, asset, quantity):
+    world, faults, _ = with_deferred_seizure(monkeypatch, earlier, lambda _: seizing(quantity, asset=asset))
+    before, (_, new, ratio) = cash(world, "alice", "dave"), EARLIER[earlier]
+    faults.repair()
+    finish(world)
+    had, lost = 1_000 * ratio, (quantity or 1_000) * ratio
+    assert (world.free("dave", new), gains(world, before, "alice", "dave")) == (lost, [5 * had + had - lost, lost])
+
+
+def test_a_deferred_seizure_that_is_released_holds_no_record_date(monkeypatch):
+    world, faults, order = with_deferred_seizure(monkeypatch, "split")
+    before = cash(world, "alice", "dave")
+    world.do(release(order), *REGULATORS)
+    faults.repair()
+    finish(world)
+    assert gains(world, before, "alice", "dave") == [18_000, 0]
+
+
+def test_a_deferred_seizure_of_a_large_omnibus_account_precedes_a_later_record_date(monkeypatch):
+    monkeypatch.setattr(limits, "MAX_CUSTOMERS_AT_ONCE", 2)
+    world, faults, _ = with_deferred_seizure(monkeypatch, "split", lambda x: seizing(600, of=ballots.with_pool(x)))
+    before = cash(world, "dave")
+    faults.repair()
+    finish(world)
+    assert (world.free("dave", SHARE), gains(world, before, "dave")) == (1_800, [1_800])

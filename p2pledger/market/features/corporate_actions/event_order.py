@@ -8,6 +8,7 @@ Events sort by the end of their record dates, then by ``Rank``, then by identifi
     a reorganisation, until it has ended   its asset, and each security among its outturns
     a payment of rights                    the rights, at its payment time, unless the issuer has not funded it
     a payment of a redemption              the bond, likewise
+    a seizure that a conversion defers     the securities that it holds, at its own time; reorganisations do not wait
 
 A record date that has passed is *held* while an earlier event of one of its securities is unfinished. Its timer is
 deleted, and its asset's register is closed, so the holders stay those of the record date. The end of an event puts the
@@ -34,6 +35,7 @@ from p2pledger.market.conditions.corporate_actions import (
 from p2pledger.market.conditions.reorganisations import Closure, converting_assets
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
+from p2pledger.market.features.orders.deferral import is_seizure_deferred
 from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule_resumption
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.primitives.chain.versions import Gate
@@ -138,6 +140,9 @@ def is_held(books: Books, identifier: bytes, row: ActionRow) -> bool:
         if closure is not None and not closure.is_held and closure.record_ms < row.record_ms:
             if require_reorganisation(books, closure.action).terms.is_mandatory:
                 return True
+    if row.terms.kind is not ActionKind.REORGANISATION and is_seizure_deferred(books, row.terms.asset, row.record_ms):
+        if require_asset(books, row.terms.asset).kind is not AssetKind.MONEY:  # Its register cannot close.
+            return True
     return any(earlier_events(books, identifier, row))
 
 
@@ -181,3 +186,9 @@ def release(books: Books, place: BlockContext, asset: bytes) -> None:
             books.put(RecordDay, timer_key(row.record_ms, identifier), RecordDay())
             schedule_resumption(books, asset)  # This also asks an idle network for a block.
     update_closure(books, place, asset)
+
+
+def release_all(books: Books, place: BlockContext) -> None:
+    """Release the record dates of every register that is only held, because a deferred order has had its turn."""
+    for asset in [key[1:17] for key, closure in books.rows(Closure) if closure.is_held]:
+        release(books, place, asset)

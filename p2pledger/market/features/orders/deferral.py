@@ -4,6 +4,7 @@ Balances are a mix of old and new units then, so no quantity can be counted. Mea
 of its scope, which follows the subject's units into their outturns (``reorganisation.py``). Afterwards the order
 applies to the asset and to each of these outturns. Its quantity counts old units, as it would have a moment earlier.
 An order over all assets is executed at once in the others, if it meets only one conversion.
+Record dates after a seizure wait for it (``corporate_actions/event_order.py``), so it counts from its own time.
 """
 
 from __future__ import annotations
@@ -36,6 +37,13 @@ class DeferredOrder(PartRow):
     units_ms: int
     elected: int = 0
     """The part of its quantity that is held as the outturns of elections."""
+
+
+def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:
+    """Return whether a seizure from before a time holds units of an asset, and has yet to take them."""
+    orders = (books.row(OrderRow, key[1:33]) for key, _ in books.rows(DeferredOrder))
+    earlier = (each for each in orders if each and each.takes and each.entered_ms < before_ms)
+    return any(held == asset for each in earlier for _, held in each.over)
 
 
 def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:

@@ -42,6 +42,7 @@ from p2pledger.market.conditions.reorganisations import (
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.containment import suppress_rule_errors
 from p2pledger.market.feature import Catalogue
+from p2pledger.market.features.corporate_actions.event_order import release_all
 from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
@@ -347,6 +348,7 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
     order, deferred = books.row(OrderRow, reference), books.row(DeferredOrder, DeferredOrder.key(reference))
     if deferred is not None:
         books.put(DeferredOrder, DeferredOrder.key(reference), None)
+        release_all(books, place)  # Their timers are served after this task.
     if order is None or not order.stands_at(place.time_ms):
         return 1
     if deferred is not None:

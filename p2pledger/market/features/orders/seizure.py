@@ -207,7 +207,7 @@ def _reach(
             require_no_seizure(books, account, asset)
             is_closed = place.has(Gate.EVENTS_IN_DATE_ORDER) and require_asset(books, asset).flags & AssetFlag.CLOSED
             if not limits.admits_customers(asset, account):
-                if is_closed and is_record_date_held(books, place):
+                if is_closed and is_record_date_held(books, order.entered_ms):
                     raise Refused(Reason.ORDER_TOO_WIDE, rule=CLOSED_RULE)
                 take_free(books, place, order, asset, account, amount - loss, identifier)
                 begin_seizing(books, account, asset, order.target, loss)

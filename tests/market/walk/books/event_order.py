@@ -7,10 +7,22 @@ from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
+from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.features.orders.deferral import DeferredOrder
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from tests.market.walk.books.records import Block
 from tests.market.walk.books.reorganisations import Reorganisations
+
+
+def _is_seized(books: Books, row: ActionRow) -> bool:
+    """Return whether an order from before a record date has yet to take units of its security."""
+    for key, _ in books.rows(DeferredOrder):
+        order = books.row(OrderRow, key[1:33])
+        held = {asset for _, asset in order.over} if order and order.takes else ()
+        if row.terms.asset in held and order.entered_ms < row.record_ms:
+            return books.asset(row.terms.asset).kind is not AssetKind.MONEY
+    return False
 
 
 class EventOrder:
@@ -36,13 +48,15 @@ class EventOrder:
 
     def may_wait(self, books: Books, row: ActionRow) -> bool:
         """Return whether an earlier event may still change the holders of a record date's security."""
-        return self._follows_reorganisation(books, row) or any(self._payments_before(row))
+        return self._follows_reorganisation(books, row) or any(self._payments_before(row)) or _is_seized(books, row)
 
     def ended(self, books: Books, row: ActionRow) -> Iterator[str]:
         """Check a record date that ends now."""
         what = f"a record date of {asset_text(row.terms.asset)}"
         if self._follows_reorganisation(books, row):
             yield f"{what} has overtaken a reorganisation"
+        if _is_seized(books, row) and row.terms.kind is not ActionKind.REORGANISATION:
+            yield f"{what} has overtaken a deferred seizure"
         for identifier in self._payments_before(row):
             other = books.row(ActionRow, ActionRow.key(identifier))
             if other.status is ActionStatus.RECORDED and not other.missing and other.pay_ms < row.record_ms:
