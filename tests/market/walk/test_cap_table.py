@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.primitives.market.cap_table import (
     CAP_TABLE_OPERATIONS,
     AddRecord,
@@ -72,7 +73,9 @@ def walk_with_records(seed):
                 for _ in range(2):
                     walker.fill(kinds)
                 walker.send([], room.now_ms + days * DAY_MS)
-        walker.pause(0)
+            for _ in range(200):  # The jumps in time are outages, which may give holders more time.
+                if room.books.asset(SHARE).flags & AssetFlag.CLOSED:
+                    walker.send([], room.now_ms + HOUR_MS)
         walker.finish()
     return walker.tally.others
 
