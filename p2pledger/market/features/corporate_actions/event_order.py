@@ -188,7 +188,11 @@ def release(books: Books, place: BlockContext, asset: bytes) -> None:
     update_closure(books, place, asset)
 
 
-def release_all(books: Books, place: BlockContext) -> None:
-    """Release the record dates of every register that is only held, because a deferred order has had its turn."""
-    for asset in [key[1:17] for key, closure in books.rows(Closure) if closure.is_held]:
-        release(books, place, asset)
+def release_if_free(books: Books, place: BlockContext, asset: bytes) -> None:
+    """Release a held register if one of its record dates waits for nothing, as after a deferred seizure."""
+    closure = books.row(Closure, Closure.key(asset))
+    for identifier, row in _passed(books, place, asset) if closure and closure.is_held else ():
+        has_turn = has_timer(books, identifier, row) or is_parked(books, identifier, row)
+        if row.terms.kind is not ActionKind.REORGANISATION and not has_turn and not is_held(books, identifier, row):
+            return release(books, place, asset)
+    return None

@@ -35,7 +35,13 @@ from p2pledger.market.conditions.reorganisations import (
 )
 from p2pledger.market.feature import Busy, Catalogue
 from p2pledger.market.features.corporate_actions.bonds import set_timer
-from p2pledger.market.features.corporate_actions.event_order import is_being_paid, put_closure, release, timer_key
+from p2pledger.market.features.corporate_actions.event_order import (
+    is_being_paid,
+    put_closure,
+    release,
+    release_if_free,
+    timer_key,
+)
 from p2pledger.market.features.corporate_actions.record_dates import end_record_dates
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -256,6 +262,7 @@ def resume_after_closure(books: Books, place: BlockContext, reference: bytes) ->
     asset = reference[:16] if any(reference) else b""
     if asset:
         forget_seizures(books, asset)
+        release_if_free(books, place, asset)
     count = resume_postponed(books, _RESUME_PAGE, asset)
     if count == _RESUME_PAGE:
         schedule_resumption(books, asset)

@@ -34,6 +34,7 @@ from p2pledger.market.conditions.parties import accounts_of, has_role, party_of
 from p2pledger.market.conditions.pools import cover_notes, require_no_pool_account
 from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.conditions.reorganisations import (
+    Closure,
     converting_among,
     converting_assets,
     must_wait,
@@ -42,12 +43,11 @@ from p2pledger.market.conditions.reorganisations import (
 from p2pledger.market.conditions.retired import missing, require_not_retired
 from p2pledger.market.containment import suppress_rule_errors
 from p2pledger.market.feature import Catalogue
-from p2pledger.market.features.corporate_actions.event_order import release_all
 from p2pledger.market.features.orders.deferral import DeferredOrder, take_parts
 from p2pledger.market.features.orders.limits import OrderLimits
 from p2pledger.market.features.orders.seizure import holdings_in, seize, subject_of
 from p2pledger.market.features.orders.sums import begin_summing
-from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.market.holdings.due import DueKind, schedule, schedule_resumption
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
@@ -348,7 +348,9 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
     order, deferred = books.row(OrderRow, reference), books.row(DeferredOrder, DeferredOrder.key(reference))
     if deferred is not None:
         books.put(DeferredOrder, DeferredOrder.key(reference), None)
-        release_all(books, place)  # Their timers are served after this task.
+        for key, closure in list(books.rows(Closure)):
+            if closure.is_held:  # Its record date may have waited for this order.
+                schedule_resumption(books, key[1:17])
     if order is None or not order.stands_at(place.time_ms):
         return 1
     if deferred is not None:
