@@ -304,7 +304,7 @@ def action_for(books: Books, place: BlockContext, row: BondRow, calendar: Calend
     # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
     exact = Fraction(event.payoff * (row.divisor or 1), unit_of(books, money))
     if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
-        raise OverflowError(STALLED)
+        raise InvalidInput(STALLED, code="bad_contract")
     amount = exact.limit_denominator(max(1, min(_FINEST, U64_MAX // max(terms.per, int(exact) + 1))))
     record_day = max(_record_day(calendar, terms, event.time // DAY), calendar.day_of(place.time_ms))
     action = AnnounceAction(
