@@ -190,6 +190,17 @@ def check_end(world, case, action):
         assert (repo.collateral, repo.delay.short) == ({CASH: UNITS * 1_000}, (case.other,))
         assert found == [units(cash=MONEY + LOAN), units(cash=MONEY - LOAN)]
         return
+    if (case.name, action) == ("forward_contract", "lapse_of_rights"):
+        # No publisher was agreed, so it waits until the depository says what the rights were worth.
+        assert found == [units(cash=MONEY)] * 2
+        world = copy(world)
+        world.do(replace(price(1, "0.01"), by=account("csdc")), "csdc")
+        until(world, 7)
+        net = LOAN - UNITS
+        assert [balances(world, each) for each in (case.owner, case.other)] == [
+            units(cash=MONEY + x) for x in (net, -net)
+        ]
+        return
     gets_outturn, gets_income, paid = FATES.get(case.name, (OWNER, OWNER, 0))
     if case.name == "forward_starting_repo" and action in ("lapse_of_rights", "redemption"):
         gets_outturn, paid = OWNER, 0  # It is cancelled.

@@ -131,8 +131,11 @@ def steps(monkeypatch: pytest.MonkeyPatch) -> list[Metered]:
 
 @pytest.mark.slow
 def test_no_operation_or_task_of_the_walk_reads_a_whole_table(steps: list[Metered]) -> None:
-    """An order over all assets is left out: it looks at up to 65,536 holdings, and is charged for that."""
-    small, large = (Walker.on("pos", SeededDice.of(28), Tally()) for _ in range(2))
+    """An order over all assets is left out: it looks at up to 65,536 holdings, and is charged for that.
+
+    Held record dates end together, at about 150 rows each. Choose a seed that holds fewer than a dozen.
+    """
+    small, large = (Walker.on("pos", SeededDice.of(29), Tally()) for _ in range(2))
     small.stage.checked = large.stage.checked = False
     crowd(large.stage, CROWD)
     for kind in [*KINDS] * 2:

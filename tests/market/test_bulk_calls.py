@@ -356,9 +356,11 @@ def test_the_core_keeps_to_the_shares_of_makers_and_to_the_work_of_a_block(block
 @pytest.mark.parametrize("seed", range(12))
 def test_random_calls_have_the_same_results_on_both_paths(seed, monkeypatch):
     rng, world, programs, paths = random.Random(seed), founded(), [], Counter()
+    newest, world.rules_version = world.rules_version, 5  # It still deploys code that needs a missing feature.
     for by in ("broker", "dealer", "broker"):
         programs.append(deploy(world, random_program(rng, programs), by=by, slots=rng.choice([2, 4, 9])))
         world.do([Transfer(ALICE, programs[-1], asset, 60) for asset in (CASH, BOND)], "alice")
+    world.rules_version = newest
     with world.version.branch() as branch:
         books = Books(branch)
         for name in ROLES.keys() - {"dave"}:
