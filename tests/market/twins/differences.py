@@ -65,6 +65,7 @@ class Legitimate(Enum):
         "A grace period keeps elections open. A release in that time saves one that was frozen at the deadline, and a "
         "freeze stops one that an outage has kept back."
     )
+    COVER_PAYS = "A freeze never waits, so it can hold a buyer's cash before a late cycle does. Its cover pays instead."
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
     TITLE_VOTES = (
         "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver. A regulator's "
@@ -150,6 +151,14 @@ def _interest(deals, party):
     return sum(deal.cash * (WIND_DOWN_DAY + 1 - day_of(deal.at)) // 10_000 for deal in charged if party in deal.parties)
 
 
+def _covered(deals, party, late):
+    """Return the cash of a frozen party's late purchases in the market that nets only cash."""
+    if not any(isinstance(deal, Freeze) and deal.of_all_assets and deal.holder == party for deal in deals):
+        return 0
+    trades = {deal for each in late.values() for deal in each if isinstance(deal, Trade)}
+    return sum(deal.cash for deal in trades if (deal.market, deal.buyer) == ("CASH", party))
+
+
 def unconcluded(disturbance, deals, late):
     """Return the deals that the disturbance has legitimately kept from being concluded as in the calm twin."""
     met = [deal for deal in deals if any(deal in each for each in late.values())]
@@ -229,6 +238,8 @@ def compare(calm, disturbed, late, used):
                 used.add(Legitimate.ROUNDING)
             elif asset == "cash" and not kind and disturbance.is_delay and gap <= allowed + _interest(deals, party):
                 used.add(Legitimate.INTEREST)
+            elif asset == "cash" and kind and disturbance.is_delay and gap <= _covered(deals, party, late):
+                used.add(Legitimate.COVER_PAYS)
             else:
                 change = Fraction(found[item] - expected[item])
                 change = int(change) or float(change)

@@ -106,6 +106,10 @@ NEEDS = {
         Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), (Election(when(0, 9), "bob", 1),)),
         Freeze(when(1, 9), "bond", "bob", lifted_at=when(3, 9)),
     ),
+    Legitimate.COVER_PAYS: (
+        Trade(when(1, 8), "share", "carol", "grace", 3, lag=1, market="CASH"),
+        Freeze(when(2, 14), "share", "grace", of_all_assets=True),
+    ),
     Legitimate.LAPSED_RIGHTS: (
         Reorganisation(when(0, 8), "rights", 1, "exercise", (("share", "1", 1),)),
         Trade(when(0, 9), "rights", "dave", "bob", 1, lag=1, market="CCP"),
@@ -116,7 +120,9 @@ NEEDS = {
 
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
-    result = play(Scenario(OUTAGE, NEEDS[difference]), NEWEST_RULES)
+    before_cycle = replace(OUTAGE, ends_at=when(3, 15, 30))
+    outage = before_cycle if difference is Legitimate.COVER_PAYS else OUTAGE
+    result = play(Scenario(outage, NEEDS[difference]), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
