@@ -43,7 +43,6 @@ from tests.market.twins.market import (
     SIGNER,
     WIND_DOWN_DAY,
     day_of,
-    when,
 )
 
 
@@ -59,7 +58,8 @@ class Legitimate(Enum):
         "An order or a subscription binds nobody until it is executed. A split cancels it, and a delayed auction or "
         "allotment may come after its expiry or after a record date. A repo whose whole term a delay has taken never "
         "starts, so its buyer lends nothing and earns no income. A sale of restricted shares is conditional until "
-        "the time for first refusals has ended, which a delay extends."
+        "the time for first refusals has ended, which a delay extends. A frozen seller's order is cancelled if the "
+        "outturns that would have covered it come late."
     )
     OPEN_ELECTIONS = (
         "A grace period keeps elections open. A release in that time saves one that was frozen at the deadline, and a "
@@ -171,7 +171,18 @@ def unconcluded(disturbance, deals, late):
         is_covered = isinstance(deal, Repo) and day_of(disturbance.ends_at) >= day_of(deal.at) + deal.lag + deal.days
         return is_covered and deal.income_to == "buyer" and deal in late.get(LAST_DAY, ())
 
-    return [deal for deal in met if isinstance(deal, Auction | Offering | RestrictedSale) or never_started(deal)]
+    def awaited_outturns(deal):
+        has_outturns = any(isinstance(each, Reorganisation) and each.asset != deal.asset for each in deals)
+        is_frozen = any(isinstance(each, Freeze) and each.holder == deal.seller for each in deals)
+        return has_outturns and is_frozen
+
+    return [
+        deal
+        for deal in met
+        if isinstance(deal, Auction | Offering | RestrictedSale)
+        or never_started(deal)
+        or (isinstance(deal, RestingOrder) and awaited_outturns(deal))
+    ]
 
 
 def lapsed_rights(disturbance, deals, late):
@@ -197,12 +208,12 @@ def overtakes(order, calm, disturbed):
 
 
 def _released_early(deals, disturbance, ballot, late):
-    """Return the deliveries of parties whose freeze was lifted while an earlier record date of the ballot waited."""
+    """Return the deliveries of parties whose freeze was lifted in a delay that also held the ballot's record date."""
     is_held = any(isinstance(deal, Reorganisation) for deal in late.get(ballot.record_day, ()))
     if not (is_held and disturbance.is_delay):
         return []
     freezes = (deal for deal in deals if isinstance(deal, Freeze))
-    freed = {each.holder for each in freezes if when(ballot.record_day + 1) <= each.lifted_at <= disturbance.ends_at}
+    freed = {each.holder for each in freezes if disturbance.begins_at <= each.lifted_at <= disturbance.ends_at}
     return [deal for deal in deals if isinstance(deal, Delivery) and freed & {*deal.parties}]
 
 

@@ -127,6 +127,11 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
 
+@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555])
+def test_seeds_that_once_had_findings(seed):
+    assert play(draw(seed), NEWEST_RULES).findings == []
+
+
 def test_a_release_in_a_stop_can_free_a_delivery_before_a_held_ballot():
     deals = (
         Ballot(when(-11, 9), "share", 4),
