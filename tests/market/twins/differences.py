@@ -67,10 +67,8 @@ class Legitimate(Enum):
     )
     COVER_PAYS = "A freeze never waits, so it can hold a buyer's cash before a late cycle does. Its cover pays instead."
     LAPSED_RIGHTS = "A buyer does not pay for rights that a failing seller has not delivered by their deadline."
-    TITLE_VOTES = (
-        "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver. A regulator's "
-        "release never waits, so it can free a delivery before a record date that does."
-    )
+    EARLY_RELEASE = "A release never waits, so it can free a failing delivery before a record date that does."
+    TITLE_VOTES = "Votes follow title. While a delivery is late, the deliverer votes instead of the receiver."
 
 
 _NAMES = {asset: name for name, asset in ASSETS.items()}
@@ -207,14 +205,13 @@ def overtakes(order, calm, disturbed):
     )
 
 
-def _released_early(deals, disturbance, ballot, late):
-    """Return the deliveries of parties whose freeze was lifted in a delay that also held the ballot's record date."""
-    is_held = any(isinstance(deal, Reorganisation) for deal in late.get(ballot.record_day, ()))
-    if not (is_held and disturbance.is_delay):
+def released_early(disturbance, deals, late):
+    """Return the freezes of trading parties that were lifted in a delay which also kept a reorganisation waiting."""
+    if not disturbance.is_delay or not any(isinstance(x, Reorganisation) for each in late.values() for x in each):
         return []
-    freezes = (deal for deal in deals if isinstance(deal, Freeze))
-    freed = {each.holder for each in freezes if disturbance.begins_at <= each.lifted_at <= disturbance.ends_at}
-    return [deal for deal in deals if isinstance(deal, Delivery) and freed & {*deal.parties}]
+    parties = {party for deal in deals if isinstance(deal, Delivery) for party in deal.parties}
+    freezes = (deal for deal in deals if isinstance(deal, Freeze) and deal.holder in parties)
+    return [each for each in freezes if disturbance.begins_at <= each.lifted_at <= disturbance.ends_at]
 
 
 def _pooled(found, deliveries):
@@ -260,7 +257,6 @@ def compare(calm, disturbed, late, used):
     for ballot in (deal for deal in deals if isinstance(deal, Ballot)):
         counts = votes(calm, ballot), votes(disturbed, ballot)
         deliveries = [deal for deal in late.get(ballot.record_day, ()) if isinstance(deal, Delivery)]
-        deliveries += _released_early(deals, disturbance, ballot, late)
         if disturbance.is_delay and deliveries and counts[0] != counts[1]:
             used.add(Legitimate.TITLE_VOTES)
             counts = (_pooled(each, deliveries) for each in counts)

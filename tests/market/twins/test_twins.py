@@ -114,34 +114,30 @@ NEEDS = {
         Reorganisation(when(0, 8), "rights", 1, "exercise", (("share", "1", 1),)),
         Trade(when(0, 9), "rights", "dave", "bob", 1, lag=1, market="CCP"),
     ),
+    Legitimate.EARLY_RELEASE: (
+        Ballot(when(-11, 9), "share", 4),
+        Reorganisation(when(-10, 15), "bond", 3, "conversion", (("share", "1", 1),)),
+        Trade(when(3, 9, 53), "share", "alice", "carol", 3),
+        Freeze(when(3, 13), "bond", "carol", lifted_at=when(5, 3), of_all_assets=True),
+    ),
     Legitimate.TITLE_VOTES: (SALE, BALLOT),
 }
 
 
 @pytest.mark.parametrize("difference", Legitimate)
 def test_each_legitimate_difference_occurs_and_is_counted(difference):
-    before_cycle = replace(OUTAGE, ends_at=when(3, 15, 30))
-    outage = before_cycle if difference is Legitimate.COVER_PAYS else OUTAGE
-    result = play(Scenario(outage, NEEDS[difference]), NEWEST_RULES)
+    delays = {
+        Legitimate.COVER_PAYS: replace(OUTAGE, ends_at=when(3, 15, 30)),
+        Legitimate.EARLY_RELEASE: Stop(when(3, 23), when(5, 5)),
+    }
+    result = play(Scenario(delays.get(difference, OUTAGE), NEEDS[difference]), NEWEST_RULES)
     assert result.findings == []
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
 
-@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555])
+@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555, 401114])
 def test_seeds_that_once_had_findings(seed):
     assert play(draw(seed), NEWEST_RULES).findings == []
-
-
-def test_a_release_in_a_stop_can_free_a_delivery_before_a_held_ballot():
-    deals = (
-        Ballot(when(-11, 9), "share", 4),
-        Reorganisation(when(-10, 15), "bond", 3, "conversion", (("share", "1", 1),)),
-        Trade(when(3, 9, 53), "share", "alice", "carol", 3),
-        Freeze(when(3, 13), "bond", "carol", lifted_at=when(5, 3), of_all_assets=True),
-    )
-    result = play(Scenario(Stop(when(3, 23), when(5, 5)), deals), NEWEST_RULES)
-    assert result.findings == []
-    assert [name for section, name in result.counts if section == "legitimate"] == ["TITLE_VOTES"]
 
 
 @pytest.mark.parametrize(
