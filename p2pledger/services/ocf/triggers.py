@@ -56,7 +56,7 @@ def read_details(issuance: Item, classes: Mapping[str, Item], asset: Callable[[s
     terms = clipped("; ".join(words), MAX_TERMS_BYTES)
     if [each.text("trigger_id", "") for each in _triggers(issuance)] == [UNSTATED]:
         return terms, ""
-    details = json.loads(
+    details = parse_json(
         json.dumps({name: issuance.values[name] for name in _kept(issuance.type) if issuance.has(name)})
     )
     for right in (each["conversion_right"] for name in details if name.endswith("_triggers") for each in details[name]):

@@ -234,7 +234,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
 def _is_copy(body: bytes, shown: dict[str, Any]) -> bool:
     """Whether a body has a draft's operations as a response shows them."""
     try:
-        return bool(parse_json(body)["operations"] == json.loads(json.dumps(shown["operations"])))
+        return bool(parse_json(body)["operations"] == parse_json(json.dumps(shown["operations"])))
     except (ValueError, TypeError, KeyError):
         return False
 
