@@ -184,6 +184,11 @@ def completed_report(
             key = [key for key in keys if 34 in supplement.rows.get(key, {})][-1]
             why = f"field 34 is {given[34]}, but {line.f2_reference} was paid in {asset_text(trade.money)}"
             raise supplement.fault(key, why, "Give the price in that currency as field 33")
+        if trade.price and given.get(33, "NOAP") not in NO_PRICE and not _changes_currency(trade, given):
+            if 900 * Decimal(given[33]) < trade.price < 1_100 * Decimal(given[33]):  # A thousands point was misread.
+                key = [key for key in keys if 33 in supplement.rows.get(key, {})][-1]
+                why = f"field 33 is {given[33]}, a thousandth of the price of {line.f2_reference}"
+                raise supplement.fault(key, why, "Write the price without a thousands separator")
         yield _completed(trade, line, given, supplement)
     for key in supplement.unused:
         if meant := misspelt.get(_resaved(key)):

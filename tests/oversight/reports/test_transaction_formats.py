@@ -213,3 +213,11 @@ def test_a_period_may_end_at_a_height_that_reads_as_a_date_to_come(market: Marke
     asked = "report", "transactions", "--json"
     assert market.run(*asked, "--to", "20991231").values["lines"] == market.run(*asked).values["lines"]
     assert "write a date as 2020-03-02" in market.run(*asked, "--to", "20200302").talk
+
+
+@pytest.mark.slow
+def test_a_price_with_a_thousands_point_is_refused(desk: Desk) -> None:
+    dear = replace(desk.trade, price=Decimal(1500))
+    with pytest.raises(InvalidInput, match="a thousandth of the price"):
+        desk.completed("trade;f33\nB-1;1.500", dear)
+    assert desk.completed("trade;f33\nB-1;1499.125", dear)[0].f33_price == Decimal("1499.125")
