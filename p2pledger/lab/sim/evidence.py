@@ -159,6 +159,8 @@ class Evidence:
     is_business_over: bool = False
     hearsay: list[tuple[bytes, int]] = field(default_factory=list)
     """(transaction, height) of what Byzantine nodes reported to clients as final"""
+    reached: Counter[str] = field(default_factory=Counter)
+    """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
 
     def queue_peak(self, place: str, size_bytes: int, limit_bytes: int) -> None:
         known = self.queues.get(place)

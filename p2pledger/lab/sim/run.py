@@ -72,6 +72,8 @@ class Outcome:
     final_height: int
     orders: tuple[tuple[str, int], ...]
     """(reason, orders that ended so), by reason"""
+    reached: tuple[tuple[str, int], ...] = ()
+    """``Evidence.reached``, by name"""
 
 
 class Run:
@@ -257,6 +259,7 @@ class Run:
 
         def begin() -> None:
             world.trace.record(world.now_us, "world", fault.kind, fault.amount, " ".join(fault.places).encode())
+            world.evidence.reached[f"fault: {fault.kind}"] += 1
             match fault.kind:
                 case "crash" | "blackout" | "wipe":
                     for machine in machines:
@@ -493,6 +496,7 @@ def run_scenario(scenario: Scenario, transcript: TextIO | None = None, *, topolo
         run.world.now_us / 1e6,
         max(evidence.heights.values(), default=0),
         tuple(sorted(orders.items())),
+        tuple(sorted(evidence.reached.items())),
     )
 
 
@@ -506,7 +510,10 @@ def run_seed(
     plant: str = "",
     topology: Topology | None = None,
     business: bool | None = None,
+    real_storage: bool = False,
 ) -> Outcome:
     """Run and check the scenario of a seed."""
-    scenario = Scenario.draw(seed, seconds, engine=engine, beyond=beyond, plant=plant, business=business)
+    scenario = Scenario.draw(
+        seed, seconds, engine=engine, beyond=beyond, plant=plant, business=business, real_storage=real_storage
+    )
     return run_scenario(scenario, transcript, topology=topology)

@@ -132,6 +132,8 @@ class Scenario:
     """The network has the newest rules, and days of market business (``lab.sim.business``) beside the orders."""
     routing: tuple[str, ...] = ()
     """For each node, one of ``ROUTINGS``; none: all nodes are "by distance"."""
+    real_storage: bool = False
+    """The nodes run the server's storage code on real files."""
 
     def routing_of(self, name: str) -> str:
         """Return where a node sends its votes."""
@@ -161,6 +163,7 @@ class Scenario:
         beyond: bool = False,
         plant: str = "",
         business: bool | None = None,
+        real_storage: bool = False,
     ) -> Scenario:
         """The scenario of a seed. ``seconds`` None: as long as is usual for the engine.
 
@@ -204,6 +207,7 @@ class Scenario:
             idle_s=7_200 if assumption.rests and not beyond else 0,
             bound_s=_bound_s(engine, beyond=beyond, is_planted=planted is not None),
             beyond=beyond,
+            real_storage=real_storage,
         )
         faults = _faults(scenario, spare, chance)
         if beyond and engine == "pos":
