@@ -37,6 +37,10 @@ BusinessOption = Annotated[
         "--business/--no-business", help="Add market operations under the newest rules; by default for every 7th seed."
     ),
 ]
+RulesOption = Annotated[
+    int | None,
+    typer.Option("--rules", metavar="VERSION", help="The rules version. Default: the newest, or 1 for chain engines."),
+]
 SecondsOption = Annotated[
     int | None,
     typer.Option(
@@ -64,6 +68,7 @@ def run(
     plant: PlantOption = "",
     beyond: BeyondOption = False,
     business: BusinessOption = None,
+    rules: RulesOption = None,
     transcript: Annotated[
         Path | None, typer.Option("--trace", help="Write a trace to this file, one event per line.")
     ] = None,
@@ -102,7 +107,15 @@ def run(
     with nullcontext() if transcript is None else transcript.open("w", encoding="utf-8") as file:
         for number in wanted:
             outcome = run_seed(
-                number, seconds, file, engine=engine, beyond=beyond, plant=plant, topology=topology, business=business
+                number,
+                seconds,
+                file,
+                engine=engine,
+                beyond=beyond,
+                plant=plant,
+                topology=topology,
+                business=business,
+                rules=rules,
             )
             outcomes.append(outcome)
             for line in _lines(outcome):
@@ -273,6 +286,7 @@ def campaign(
     plant: PlantOption = "",
     beyond: BeyondOption = False,
     business: BusinessOption = None,
+    rules: RulesOption = None,
     as_json: JsonOption = False,
 ) -> None:
     """Run many seeded simulations in several processes.
@@ -287,9 +301,11 @@ def campaign(
 
     wanted = _range_of(seeds)
     _check(engine, plant)
-    Scenario.draw(0, engine=engine, beyond=beyond, plant=plant, business=business)  # Refuse before any process starts.
+    # Refuse before any process starts.
+    Scenario.draw(0, engine=engine, beyond=beyond, plant=plant, business=business, rules=rules)
     again = f"--engine {engine}" + (f" --plant {plant}" if plant else "") + (" --beyond" if beyond else "")
     again += f" --seconds {seconds}" if seconds is not None else ""
+    again += f" --rules {rules}" if rules is not None else ""
     again += {None: "", True: " --business", False: " --no-business"}[business]
 
     def failed(violation: Violation) -> None:
@@ -297,7 +313,7 @@ def campaign(
         say(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
 
     report = live_through(
-        wanted, Orders(engine, seconds, beyond, plant, business), jobs=jobs, failed=failed, moved=_tell
+        wanted, Orders(engine, seconds, beyond, plant, business, rules), jobs=jobs, failed=failed, moved=_tell
     )
     progress, hours = report.progress, report.simulated_s / 3_600
     if report.interrupted:

@@ -12,11 +12,12 @@ import multiprocessing
 import os
 import signal
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from multiprocessing.connection import Connection, wait
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.run import run_seed
@@ -25,6 +26,9 @@ __all__ = ["Orders", "Progress", "Report", "campaign"]
 
 _TELL_EVERY_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
+
+_Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str, ...]]
+"""The violations of a seed, its simulated seconds, and then the names that it reached."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +40,8 @@ class Orders:
     beyond: bool = False
     plant: str = ""
     business: bool | None = None
+    rules: int | None = None
+    real_storage: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +74,8 @@ class Report:
     simulated_s: float = 0.0
     elapsed_s: float = 0.0
     interrupted: bool = False
+    reached: Counter[str] = field(default_factory=Counter)
+    """For each name of ``Evidence.reached``, the number of seeds that reached it."""
 
     @property
     def progress(self) -> Progress:
@@ -88,7 +96,7 @@ def campaign(
     jobs: int = 0,
     failed: Callable[[Violation], None] = lambda violation: None,
     moved: Callable[[Progress], None] = lambda progress: None,
-    live: Callable[[int, Orders], tuple[tuple[Violation, ...], float]] | None = None,
+    live: Callable[[int, Orders], _Answer] | None = None,
 ) -> Report:
     """Live through all seeds. ``jobs`` 0: one process for each core.
 
@@ -131,7 +139,7 @@ def campaign(
                 assert worker.seed is not None
                 report.done += 1
                 try:
-                    violations, simulated_s = worker.line.recv()
+                    violations, simulated_s, *reached = worker.line.recv()
                 except (EOFError, ConnectionError):
                     worker.process.join()
                     detail = f"its process died with {_last_words(worker.process.exitcode)}"
@@ -145,6 +153,7 @@ def campaign(
                 else:
                     note(violations)
                     report.simulated_s += simulated_s
+                    report.reached.update(reached)
                 give(worker)
             report.elapsed_s = time.monotonic() - began_s
             if report.elapsed_s - told_s >= _TELL_EVERY_S:
@@ -170,11 +179,9 @@ def _last_words(exitcode: int | None) -> str:
     return f"exit code {exitcode}"
 
 
-def _live(seed: int, orders: Orders) -> tuple[tuple[Violation, ...], float]:
-    outcome = run_seed(
-        seed, orders.seconds, engine=orders.engine, beyond=orders.beyond, plant=orders.plant, business=orders.business
-    )
-    return outcome.violations, outcome.simulated_s
+def _live(seed: int, orders: Orders) -> _Answer:
+    outcome = run_seed(seed, **asdict(orders))
+    return outcome.violations, outcome.simulated_s, *dict(outcome.reached)
 
 
 def _work(line: Connection, orders: Orders, live: Callable[[int, Orders], Any]) -> None:

@@ -66,15 +66,16 @@ class Client:
         """(id, where it stands) of the orders that have not come to an end."""
         return [(name, standing.where) for name, standing in self._open.items()]
 
-    def hand_in(self, order: Order) -> None:
-        """An order for the ledger, now."""
-        if order.has_end:
-            self._open.setdefault(order.id, _Standing(order, self.world.now_us))
-            self._watch()
+    def hand_in(self, order: Order, *others: Order) -> None:
+        """Submit orders now, in one request."""
+        for each in (order, *others):
+            if each.has_end:
+                self._open.setdefault(each.id, _Standing(each, self.world.now_us))
+                self._watch()
         if self._session is None:
             self._dial(0)
         else:
-            self._submit((order,))
+            self._submit((order, *others))
 
     # Sessions
 

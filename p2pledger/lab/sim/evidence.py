@@ -114,6 +114,8 @@ class BlockChanges:
     time_ms: int
     rows: tuple[tuple[int, bytes, bytes | None], ...]
     root: bytes
+    codes: bytes = b""
+    """4 bytes per transaction"""
 
 
 @dataclass(slots=True)
@@ -155,7 +157,9 @@ class Evidence:
     business: set[bytes] = field(default_factory=set)
     """the transactions of the market business (``p2pledger.lab.sim.business``)"""
     changes: list[BlockChanges] = field(default_factory=list)
-    """of each final block, in a run with market business"""
+    """of each final block, unless the rules version is the first"""
+    is_modelled: bool = True
+    """False: the business may use any operation, so the reference ledger follows only the seats and the rules."""
     is_business_over: bool = False
     hearsay: list[tuple[bytes, int]] = field(default_factory=list)
     """(transaction, height) of what Byzantine nodes reported to clients as final"""

@@ -36,7 +36,7 @@ from p2pledger.primitives.chain.transactions import (
 )
 from p2pledger.primitives.chain.transactions import Stake as StakeMoney
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import account_named, account_of_key, asset_id
@@ -89,6 +89,7 @@ class Market:
         interval_ms: int = 1_000,
         depth: int = 16,
         business: bool = False,
+        rules: int = FIRST_RULES,
     ) -> None:
         """``interval_ms``: how often a block of a chain engine should come; ``depth``: its ``finality_depth``.
 
@@ -123,6 +124,7 @@ class Market:
                 for key in keys
                 for _ in range({"pos": _STAKES_OF_ONE, "dpos": 1}.get(engine, 0))
             ),
+            rules=rules,
         ).check()
         if business:
             self.genesis = replace(

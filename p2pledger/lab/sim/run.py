@@ -9,7 +9,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
@@ -17,8 +17,6 @@ from typing import Final, TextIO
 
 import msgpack
 
-from p2pledger import core
-from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
@@ -28,21 +26,19 @@ from p2pledger.lab.sim.byzantine import TWINS, disguise
 from p2pledger.lab.sim.checkers import judge, judge_beyond
 from p2pledger.lab.sim.clients import Client
 from p2pledger.lab.sim.disk import Disk
-from p2pledger.lab.sim.evidence import BlockChanges, Evidence, StateRows, Violation
+from p2pledger.lab.sim.evidence import Evidence, StateRows, Violation
+from p2pledger.lab.sim.final_chain import execute_final_chain
 from p2pledger.lab.sim.impostor import let_in
 from p2pledger.lab.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.lab.sim.market import DIFFICULTY, Market, Order
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, twin_of
-from p2pledger.lab.sim.timekeeper import Timekeeper
+from p2pledger.lab.sim.timekeeper import Business, Timekeeper
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.lab.sim.world import Machine, PeerLike, World
-from p2pledger.market.execution.genesis_state import genesis_state
-from p2pledger.market.execution.transition import execute_block
-from p2pledger.market.history.report import changed_rows
-from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 
@@ -87,6 +83,7 @@ class Run:
         market: Market | None = None,
         topology: Topology | None = None,
         traces: bool = False,
+        business: Callable[[Run], Business] | None = None,
     ) -> None:
         """``market`` makes the genesis and the orders; the one of all campaigns if none is given.
 
@@ -94,6 +91,8 @@ class Run:
         whom there is no place get its default. InvalidInput if the engine does not bear such delays.
 
         ``traces``: the peers mark how far batches and blocks have come (``world.timelines``). It changes nothing.
+
+        ``business`` makes a supplier of further transactions, which starts after the market's openings.
         """
         self.scenario = scenario
         self._topology = topology
@@ -108,6 +107,7 @@ class Run:
             interval_ms=scenario.interval_ms,
             depth=scenario.depth,
             business=scenario.business,
+            rules=scenario.rules_version,
         )
         self.genesis = self.market.genesis
         self._chance = stream(seed, "run")
@@ -156,10 +156,10 @@ class Run:
         self._opening = self.market.openings()
         self._to_open: Counter[int] = Counter(order.stage for order in self._opening)
         self._last_order_us = 0
-        self._timekeeper: Timekeeper | None = None
+        self._business = business(self) if business else None
         if scenario.business:
             cues = Plan(stream(seed, "business"), self.genesis.time_ms).cues
-            self._timekeeper = Timekeeper(self.world, cues, self._submit_business)
+            self._business = Timekeeper(self.world, cues, self._submit_business)
 
     @property
     def evidence(self) -> Evidence:
@@ -206,8 +206,8 @@ class Run:
     # Orders
 
     def _order_ended(self, order: Order, code: int) -> None:
-        if order.stage == 3 and self._timekeeper is not None:
-            self._timekeeper.ended(code)
+        if order.stage == 3 and self._business is not None:
+            self._business.ended(code)
         if order.stage < 2 and not code:
             self._to_open[order.stage] -= 1
             if not self._to_open[order.stage]:
@@ -217,6 +217,8 @@ class Run:
                     self._begin_trading()
 
     def _open_stage(self, stage: int) -> None:
+        if not self._opening:
+            self._begin_trading()
         for order in self._opening:
             if order.stage == stage:
                 self._hand_in(self.clients[0], order)
@@ -227,9 +229,14 @@ class Run:
         client.hand_in(order)
 
     def _submit_business(self, operations: Sequence[Operation]) -> None:
-        order = self.market.business(operations)
-        self.evidence.business.add(order.id)
-        self._hand_in(self._chance.choice(self.clients), order)
+        self.submit([self.market.business(operations)])
+
+    def submit(self, orders: Sequence[Order]) -> None:
+        """Let some client hand in transactions of the business, in one request."""
+        client = self._chance.choice(self.clients)
+        self.evidence.business.update(order.id for order in orders)
+        self.evidence.wanted += [(client.name, order.id) for order in orders]
+        client.hand_in(*orders)
 
     def _begin_trading(self) -> None:
         """Orders from now to the end of the scenario, some of them in bursts; all at once if that has passed."""
@@ -248,8 +255,8 @@ class Run:
             client, order = offering.choice(self.clients), self.market.offer(time_us // 1_000, offering)
             world.at(time_us, partial(self._hand_in, client, order))
             self._last_order_us = max(self._last_order_us, time_us)
-        if self._timekeeper is not None:
-            self._timekeeper.step()
+        if self._business is not None:
+            self._business.step()
 
     # Faults
 
@@ -358,14 +365,15 @@ class Run:
             evidence.breaches.append(("livelock", "world", f"more than {_MOST_EVENTS} events before the work was done"))
         if self._to_open[0] > 0 or self._to_open[1] > 0:
             evidence.breaches.append(("progress", "world", "the assets were never issued"))
-        if not scenario.idle_s:
+        may_idle = self._may_idle()
+        if not may_idle:
             for machine in self.machines:
                 machine.finish_writing()
         evidence.unsettled = [(client.name, *standing) for client in self.clients for standing in client.waiting]
         evidence.heights = {machine.name: self._height_of(machine) for machine in self.honest}
         self._take_states()
-        if self._timekeeper is not None:
-            evidence.is_business_over = self._timekeeper.is_done
+        if self._business is not None:
+            evidence.is_business_over = self._business.is_done
             if not evidence.is_business_over:
                 evidence.breaches.append(("progress", "world", "the market business never completed"))
         if is_alive and self._is_done():
@@ -373,11 +381,18 @@ class Run:
                 # A Byzantine node that withholds data never falls silent, nor do the nodes that answer it.
                 if not machine.is_honest:
                     machine.leave()
-            if scenario.idle_s:
+            if may_idle:
                 self._watch_idleness()
-        if scenario.business:
-            self._take_changes()
+        if self.genesis.rules != FIRST_RULES and not scenario.beyond:
+            execute_final_chain(self.genesis, evidence)
         return evidence
+
+    def _may_idle(self) -> bool:
+        """Whether the network is to be watched while idle. Business that stays open may have tasks in that time."""
+        business, idle_s = self._business, self.scenario.idle_s
+        if business is None or self.evidence.is_modelled or (work_ms := next_work_ms(business.state)) is None:
+            return idle_s > 0
+        return 0 < idle_s < (work_ms - business.now_ms) // 1_000 - _GRACE_AFTER_ATTACK_S - _GRACE_S
 
     def _watch_idleness(self) -> None:
         world, evidence = self.world, self.world.evidence
@@ -408,7 +423,7 @@ class Run:
         """Every order has come to an end, and the honest nodes stand at one height with nothing left to do."""
         if any(client.waiting for client in self.clients) or self._to_open[1] > 0:
             return False
-        if self._timekeeper is not None and not self._timekeeper.is_done:
+        if self._business is not None and not self._business.is_done:
             return False
         heights = {self._height_of(machine) for machine in self.honest}
         if len(heights) > 1 or self.world.now_us < self._last_order_us:
@@ -422,7 +437,7 @@ class Run:
     def _rests(self, machine: Machine) -> bool:
         """The newest final block is empty, so that nothing waits to be certified, and no work is due some day."""
         block = machine.disk.final_block(machine.disk.final_height)
-        if machine.peer is not None and machine.peer.final_version.count(Table.DUE):
+        if self.evidence.is_modelled and machine.peer is not None and machine.peer.final_version.count(Table.DUE):
             return False
         return block is None or not msgpack.unpackb(block)[1]
 
@@ -442,20 +457,6 @@ class Run:
                     for table in range(_TABLES)
                 )
                 self.evidence.states.append(StateRows(machine.name, machine.peer.final_height, tables))
-
-    def _take_changes(self) -> None:
-        """Execute the final chain again for the rows of each height: a node may finalise several blocks at once."""
-        evidence, genesis = self.evidence, self.genesis
-        spec, limits, version = Chainspec.of(genesis), limits_of(genesis.parameters), genesis_state(genesis)
-        chain = {claim.height: claim.block for claim in reversed(evidence.finals)}
-        for height in range(1, len(chain) + 1):
-            block = Block.decode(evidence.blocks[chain[height]])
-            if block.header.parent_state_root != version.root():
-                return  # The validity checker reports it.
-            batches = [core.scan_batch(evidence.batches[name], genesis.network_id, limits) for name in block.digests]
-            parent, version = version, execute_block(version, batches, header=block.header, spec=spec).version
-            rows = tuple((int(row.table), row.key, row.after) for row in changed_rows(parent, version))
-            evidence.changes.append(BlockChanges(height, block.header.time_ms, rows, version.root()))
 
 
 def _places(scenario: Scenario, topology: Topology) -> dict[str, str]:
@@ -480,9 +481,16 @@ def _check_delays(scenario: Scenario, weather: Weather) -> None:
                 )
 
 
-def run_scenario(scenario: Scenario, transcript: TextIO | None = None, *, topology: Topology | None = None) -> Outcome:
-    """Run a scenario and check it. ``transcript`` gets one line for each event."""
-    run = Run(scenario, transcript, topology=topology)
+def run_scenario(
+    scenario: Scenario,
+    transcript: TextIO | None = None,
+    *,
+    topology: Topology | None = None,
+    market: Market | None = None,
+    business: Callable[[Run], Business] | None = None,
+) -> Outcome:
+    """Run a scenario and check it. ``transcript`` gets one line for each event; for the rest see ``Run``."""
+    run = Run(scenario, transcript, topology=topology, market=market, business=business)
     evidence = run.live()
     orders: Counter[str] = Counter()
     for client in run.clients:
@@ -511,9 +519,17 @@ def run_seed(
     topology: Topology | None = None,
     business: bool | None = None,
     real_storage: bool = False,
+    rules: int | None = None,
 ) -> Outcome:
     """Run and check the scenario of a seed."""
     scenario = Scenario.draw(
-        seed, seconds, engine=engine, beyond=beyond, plant=plant, business=business, real_storage=real_storage
+        seed,
+        seconds,
+        engine=engine,
+        beyond=beyond,
+        plant=plant,
+        business=business,
+        real_storage=real_storage,
+        rules=rules,
     )
     return run_scenario(scenario, transcript, topology=topology)

@@ -21,6 +21,7 @@ from p2pledger.lab.sim.byzantine import TWINS, villains_of
 from p2pledger.lab.sim.injected_faults import PLANTS, Plant
 from p2pledger.lab.sim.links import DISTRIBUTIONS
 from p2pledger.lab.sim.random_streams import stream
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 
@@ -43,6 +44,8 @@ FAULTS: Final = (
     "late",
     "leave",
 )
+LOSES_SEAT: Final = ("wipe", "leave")
+"""The faults after which a validator never votes again."""
 ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
 """Where a node sends its votes, and the argument ``routing`` of its peer."""
 _SIZES: Final = (4, 4, 4, 4, 4, 4, 5, 7, 3, 1)
@@ -129,11 +132,24 @@ class Scenario:
     forgets_votes: bool = False
     """A planted fault (``p2pledger.lab.sim.disk``)."""
     business: bool = False
-    """The network has the newest rules, and days of market business (``lab.sim.business``) beside the orders."""
+    """Days of market business (``lab.sim.business``) run beside the orders."""
     routing: tuple[str, ...] = ()
     """For each node, one of ``ROUTINGS``; none: all nodes are "by distance"."""
     real_storage: bool = False
     """The nodes run the server's storage code on real files."""
+    rules: int | None = None
+    """The rules version of the genesis; None: see ``rules_version``."""
+
+    @property
+    def rules_version(self) -> int:
+        """By default the newest; under a chain engine without business, the first."""
+        return self.rules or (NEWEST_RULES if self.engine == "simplex" or self.business else FIRST_RULES)
+
+    @property
+    def faulty(self) -> frozenset[str]:
+        """The validators that count against the engine's assumption."""
+        lost = (name for fault in self.faults if fault.kind in LOSES_SEAT for name in fault.places)
+        return frozenset((*(name for name, _ in self.villains), *lost))
 
     def routing_of(self, name: str) -> str:
         """Return where a node sends its votes."""
@@ -164,17 +180,19 @@ class Scenario:
         plant: str = "",
         business: bool | None = None,
         real_storage: bool = False,
+        rules: int | None = None,
     ) -> Scenario:
         """The scenario of a seed. ``seconds`` None: as long as is usual for the engine.
 
         ``business`` None: every seventh seed has market business, where that is possible. InvalidInput if it is asked
-        for and not possible.
+        for and not possible, or if the checkers do not know the ``rules`` version.
         """
-        is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant
+        _check_rules(rules, engine)
+        is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant and rules in (None, NEWEST_RULES)
         if business is None:
             business = is_possible and seed % 7 == 6
         elif business and not is_possible:
-            hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant and --beyond"
+            hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant, --beyond and --rules"
             raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
         if seconds is None:
             seconds = (_BUSINESS_SECONDS if business else _SECONDS).get(engine, _SECONDS_OF_CHAINS)
@@ -208,6 +226,7 @@ class Scenario:
             bound_s=_bound_s(engine, beyond=beyond, is_planted=planted is not None),
             beyond=beyond,
             real_storage=real_storage,
+            rules=rules,
         )
         faults = _faults(scenario, spare, chance)
         if beyond and engine == "pos":
@@ -237,6 +256,14 @@ class Scenario:
             planted=planted.faults,
             sends_early=planted.sends_early,
         )
+
+
+def _check_rules(rules: int | None, engine: str) -> None:
+    # The reference ledger does not know how a withdrawal lowers the difficulty of pos.
+    known = [each for each in RULES_VERSIONS if engine != "pos" or not Gate.LAST_STAKE_STAYS.applies(each)]
+    if rules is not None and rules not in known:
+        hint = f"Use one of {', '.join(map(str, known))}"
+        raise InvalidInput(f"the simulator does not run {engine} under rules version {rules}", hint=hint, code="usage")
 
 
 def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ the ledger sees a punctual network, except in the planned outages, and every fau
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
@@ -20,7 +21,7 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.reasons import Reason
 
-_POLL_US: Final = 10_000
+POLL_US: Final = 10_000
 _RESTART_US: Final = 100_000
 _MAX_TASKS: Final = 1_000
 _DELAYS_MS: Final[dict[int, int]] = {
@@ -31,59 +32,79 @@ _DELAYS_MS: Final[dict[int, int]] = {
 """How long a task may wait for the next stop of the clocks without causing an outage. Each stop costs blocks."""
 
 
-class Timekeeper:
+class Business(ABC):
+    """Supplies a run with transactions that it draws from the newest final ``state``, and moves the clocks."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.state, self.height = genesis_state(world.genesis), 0
+        self.is_done = False
+        self._ahead_ms = 0
+
+    @abstractmethod
+    def step(self) -> None:
+        """Take the next step if the network is ready for it, and look again soon."""
+
+    @abstractmethod
+    def ended(self, code: int) -> None:
+        """Note the outcome of a transaction."""
+
+    @property
+    def now_ms(self) -> int:
+        """The true Unix time."""
+        return self.world.genesis.time_ms + self._ahead_ms + self.world.now_us // 1_000
+
+    def follow(self) -> None:
+        """Take the newest final state of any honest node."""
+        for machine in self.world.machines.values():
+            if machine.is_honest and machine.peer is not None and machine.peer.final_height > self.height:
+                self.state, self.height = machine.peer.final_version, machine.peer.final_height
+
+    def move_clocks(self, by_ms: int) -> None:
+        if by_ms > 0:
+            self._ahead_ms += by_ms
+            self.world.trace.record(self.world.now_us, "world", "clocks", by_ms)
+            for machine in self.world.machines.values():
+                machine.move_clock(by_ms)
+
+
+class Timekeeper(Business):
     """Works through the cues. ``submit`` hands in a transaction, whose outcome must be reported to ``ended``."""
 
     def __init__(self, world: World, cues: Iterable[Cue], submit: Callable[[Sequence[Operation]], None]) -> None:
-        self._world, self._cues, self._submit = world, deque(cues), submit
-        self._state, self._height = genesis_state(world.genesis), 0
-        self._ahead_ms = 0
+        super().__init__(world)
+        self._cues, self._submit = deque(cues), submit
         self._pending: Cue | None = None
-        self.is_done = False
-
-    @property
-    def _now_ms(self) -> int:
-        return self._world.genesis.time_ms + self._ahead_ms + self._world.now_us // 1_000
 
     def ended(self, code: int) -> None:
         if code and self._pending is not None and not self._pending.time_ms:
             sentence = f"the opening of the market was refused: {Reason(code).title}"
-            self._world.evidence.breaches.append(("progress", "world", sentence))
+            self.world.evidence.breaches.append(("progress", "world", sentence))
         self._pending = None
 
     def step(self) -> None:
-        """Take the next step if the network is ready for it, and look again soon."""
-        for machine in self._world.machines.values():
-            if machine.is_honest and machine.peer is not None and machine.peer.final_height > self._height:
-                self._state, self._height = machine.peer.final_version, machine.peer.final_height
-        due_ms, work_ms = next_due_ms(self._state), next_work_ms(self._state)
-        if self._pending is None and (work_ms is None or work_ms > self._now_ms):
+        self.follow()
+        due_ms, work_ms = next_due_ms(self.state), next_work_ms(self.state)
+        if self._pending is None and (work_ms is None or work_ms > self.now_ms):
             if not self._cues:
                 self.is_done = True
                 if due_ms is not None:
-                    self._world.evidence.breaches.append(("progress", "world", "a scheduled task never ends"))
+                    self.world.evidence.breaches.append(("progress", "world", "a scheduled task never ends"))
                 return
-            tasks = self._state.scan(Table.DUE, limit=_MAX_TASKS)
+            tasks = self.state.scan(Table.DUE, limit=_MAX_TASKS)
             stops_ms = (int.from_bytes(key[:8], "big") + _DELAYS_MS.get(key[8], 0) for key, _ in tasks)
-            self._move_clocks(min([self._cues[0].time_ms, *stops_ms]) - self._now_ms)
-            if self._cues[0].time_ms <= self._now_ms:
+            self.move_clocks(min([self._cues[0].time_ms, *stops_ms]) - self.now_ms)
+            if self._cues[0].time_ms <= self.now_ms:
                 self._play(self._cues.popleft())
-        self._world.after(_POLL_US, self.step)
-
-    def _move_clocks(self, by_ms: int) -> None:
-        if by_ms > 0:
-            self._ahead_ms += by_ms
-            self._world.trace.record(self._world.now_us, "world", "clocks", by_ms)
-            for machine in self._world.machines.values():
-                machine.move_clock(by_ms)
+        self.world.after(POLL_US, self.step)
 
     def _play(self, cue: Cue) -> None:
         if cue.outage_ms:
-            for machine in self._world.machines.values():
+            for machine in self.world.machines.values():
                 if machine.is_up:
                     machine.crash()
-                    self._world.after(_RESTART_US, machine.start)
-            self._move_clocks(cue.outage_ms)
-        elif operations := cue.operations(Books(self._state)):
+                    self.world.after(_RESTART_US, machine.start)
+            self.move_clocks(cue.outage_ms)
+        elif operations := cue.operations(Books(self.state)):
             self._pending = cue
             self._submit(operations)

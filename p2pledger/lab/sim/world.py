@@ -146,6 +146,8 @@ class World(Schedule):
         self.trace = trace if trace is not None else Trace()
         self.evidence = Evidence(seed, genesis.encode())
         self.machines: dict[str, Machine] = {}
+        self.unseated: set[bytes] = set()
+        """The keys of the nodes that have no seat for a while, and may then be refused."""
         self.frames = 0
         self.timers = 0
         self._sessions = 0
@@ -221,7 +223,8 @@ class World(Schedule):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)
                 if refusal is not None:
-                    if place.is_honest and not self._is_byzantine(stranger):
+                    has_no_seat = refusal[0] == "not_a_validator" and stranger.node_key in self.unseated
+                    if place.is_honest and not self._is_byzantine(stranger) and not has_no_seat:
                         self.evidence.breaches.append(
                             ("admission", place.name, f"refused {stranger.name}: {refusal[0]}, {refusal[1]}")
                         )

@@ -1,52 +1,121 @@
-"""Scenarios that the tests of this folder share."""
+"""Simulates seeded networks with the business of all features, and reports what they reached.
+
+One seed in five runs the real storage code. A failing seed is printed with the command that repeats it.
+"""
 
 from __future__ import annotations
 
-from dataclasses import replace
+import argparse
+import os
+import sys
+import time
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from textwrap import fill
 
-from p2pledger.lab.sim.market import Market
-from p2pledger.lab.sim.random_streams import stream
-from p2pledger.lab.sim.scenario import Fault, Scenario
+from p2pledger.lab.sim.campaign import Orders, Progress, campaign
+from p2pledger.lab.sim.evidence import Violation
+from p2pledger.lab.sim.scenario import FAULTS
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.schema.forms import operation_name
+from tests.lab.sim.walk import draw_scenario, run_walk
 
-NAMES = tuple(f"node-{index}" for index in range(4))
+COMMAND = "python -m tests.lab.sim.campaign"
+OPERATION_NAMES = tuple(f"operation: {operation_name(kind)}" for kind in OPERATIONS.values())
+CHANGES = ("validator seated", "validator unseated", "weight changed", "rules upgraded with business open")
+SHORT, LONG = 20, 1_000
+"""From so many seeds on, a campaign must reach the usual names, and all of them."""
+_PROGRESS_S = 30
 
 
-def calm(seed: int, engine: str = "simplex") -> Scenario:
-    """Four honest nodes and no faults; five where one of four would be too great a share."""
-    drawn = Scenario.draw(seed, engine=engine, business=False)
-    validators = 4 if drawn.assumption.adversaries(4) else 5
-    return replace(
-        drawn,
-        validators=validators,
-        skew_ms=(0,) * validators,
-        drift_ppm=(),
-        latency_us=min(drawn.latency_us, 10_000),
-        distribution="uniform",
-        villains=(),
-        faults=(),
-        orders=12,
-        idle_s=min(drawn.idle_s, 600),
+def expected(seeds: int) -> tuple[list[str], int]:
+    """Return the names that so many seeds must reach, and the number of different operations that they must apply."""
+    usual = [f"change: {name}" for name in CHANGES]
+    if seeds >= LONG:
+        return [*usual, *(f"fault: {kind}" for kind in FAULTS)], 170
+    return (usual, 80) if seeds >= SHORT else ([], 0)
+
+
+def missing(reached: Counter[str], seeds: int) -> list[str]:
+    names, min_operations = expected(seeds)
+    applied = sum(name in reached for name in OPERATION_NAMES)
+    too_few = [f"{min_operations} operations (only {applied})"] if applied < min_operations else []
+    return [name for name in names if name not in reached] + too_few
+
+
+def table(reached: Counter[str]) -> str:
+    """Return a paragraph for each kind of name, with the number of seeds that reached each."""
+    kinds: dict[str, list[str]] = {}
+    for name, seeds in sorted(reached.items()):
+        kind, _, subject = name.partition(": ")
+        kinds.setdefault(kind, []).append(f"{subject} {seeds:,}")
+    paragraphs = [f"{kind} ({len(found)} reached): {', '.join(found)}" for kind, found in kinds.items()]
+    never = sorted(name.partition(": ")[2] for name in OPERATION_NAMES if name not in reached)
+    paragraphs.append(f"never applied ({len(never)} of {len(OPERATION_NAMES)} operations): {', '.join(never)}")
+    return "\n\n".join(fill(each, 120, subsequent_indent="  ") for each in paragraphs)
+
+
+def live(seed: int, _: Orders) -> tuple:
+    outcome = run_walk(draw_scenario(seed))
+    return outcome.violations, outcome.simulated_s, *dict(outcome.reached)
+
+
+def _seeds(text: str) -> range:
+    first, _, last = text.partition("..")
+    if not first.isdecimal() or not (last or first).isdecimal() or int(last or first) < int(first):
+        raise argparse.ArgumentTypeError(f"{text!r} is neither a seed nor a range such as 1..100")
+    return range(int(first), int(last or first) + 1)
+
+
+def _print_violation(found: Violation) -> None:
+    print(
+        f"seed {found.seed} {found.checker}: {found.detail}\n  {COMMAND} --seeds {found.seed} --trace FILE", flush=True
     )
 
 
-def split(seed: int, *, quorum: int | None) -> Scenario:
-    """An equivocator between two halves that do not hear each other: those who believe its other story are cut off."""
-    market = Market(seed, 4, stream(seed, "market"))
-    seats = market.genesis.validator_set
-    other_half = tuple(
-        name for name in NAMES if name != "node-1" and (seats.signer_of(market.node_keys[name].public_key) or 0) % 2
-    )
-    return replace(
-        calm(seed),
-        villains=(("node-1", "equivocator"),),
-        faults=(Fault("partition", 1_000, 2_500_000, other_half),),
-        quorum=quorum,
-        bound_s=30 if quorum is None else 3,
-    )
+def _trace(seed: int, path: Path) -> int:
+    scenario = draw_scenario(seed)
+    print(scenario)
+    with path.open("w", encoding="utf-8") as file:
+        outcome = run_walk(scenario, file)
+    for violation in outcome.violations:
+        _print_violation(violation)
+    print(f"{outcome.events:,} events, height {outcome.final_height}, trace hash {outcome.trace_hash}")
+    return int(bool(outcome.violations))
 
 
-def blackouts(seed: int, *, forgets_votes: bool) -> Scenario:
-    """The power goes again and again, for everybody at once."""
-    times_us = (200_000, 500_000, 900_000, 1_300_000, 1_700_000, 2_100_000, 2_300_000)
-    faults = tuple(Fault("blackout", time_us, time_us + 60_000, NAMES) for time_us in times_us)
-    return replace(calm(seed), faults=faults, orders=32, forgets_votes=forgets_votes)
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Return 0 if all seeds ran without a violation, and reached everything that is expected of so many."""
+    parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__)
+    parser.add_argument("--seeds", type=_seeds, default=range(1, 101), metavar="A..B")
+    parser.add_argument("--jobs", type=int, default=1, help="processes")
+    parser.add_argument("--trace", type=Path, metavar="FILE", help="write the events of a single seed to this file")
+    options = parser.parse_args(arguments)
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
+    if options.trace:
+        if len(options.seeds) > 1:
+            parser.error("--trace needs a single seed")
+        return _trace(options.seeds[0], options.trace)
+    reported_s, before = time.monotonic(), os.times()
+
+    def moved(progress: Progress) -> None:
+        nonlocal reported_s
+        if time.monotonic() - reported_s > _PROGRESS_S:
+            reported_s = time.monotonic()
+            print(f"{progress.done:,} of {progress.total:,}, {progress.violations} violations", file=sys.stderr)
+
+    report = campaign(options.seeds, Orders(), jobs=options.jobs, failed=_print_violation, moved=moved, live=live)
+    after, lacking = os.times(), missing(report.reached, report.done)
+    used_s = after.children_user + after.children_system - before.children_user - before.children_system
+    print(table(report.reached), *(f"MISSING {name}" for name in lacking), sep="\n\n")
+    print(
+        f"\n{report.done:,} of {report.total:,} seeds, {len(report.violations)} violations, {len(lacking)} missing, "
+        f"{used_s / max(1, report.done):.2f} s of processor time a seed"
+    )
+    return int(bool(report.violations or lacking or report.interrupted))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -10,7 +10,7 @@ import pytest
 from p2pledger.lab.sim.byzantine import disguise, villains_of
 from p2pledger.lab.sim.byzantine.producers import Grinder
 from p2pledger.lab.sim.run import Run, run_scenario
-from tests.lab.sim.campaign import calm
+from tests.lab.sim.scenarios import calm
 from tests.lab.sim.small_world import SmallWorld
 
 pytestmark = pytest.mark.slow

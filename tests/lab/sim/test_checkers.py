@@ -13,7 +13,7 @@ from p2pledger.lab.sim.checkers import judge
 from p2pledger.lab.sim.evidence import Evidence, FinalClaim, ProgressNotice, QueuePeak, RootClaim, VoteSent
 from p2pledger.lab.sim.run import Run
 from p2pledger.primitives.codec import encode
-from tests.lab.sim.campaign import calm
+from tests.lab.sim.scenarios import calm
 
 HOLDINGS, LOCKS, REPLAY = 3, 4, 8
 

@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.lab.sim.run import Run
 from tests.engine.network.small_network import SmallNetwork, chain_genesis, genesis_of
-from tests.lab.sim.campaign import calm
+from tests.lab.sim.scenarios import calm
 
 
 @pytest.mark.slow

@@ -23,8 +23,9 @@ from p2pledger.lab.sim.checkers import judge
 from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.run import Run, run_scenario, run_seed
 from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
+from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.errors import InvalidInput
-from tests.lab.sim.campaign import blackouts, calm, split
+from tests.lab.sim.scenarios import blackouts, calm, split
 from tests.sizes import sized
 
 SEEDS = [
@@ -45,7 +46,7 @@ def test_seeds_without_a_violation(engine: str, seeds: Sequence[int]) -> None:
 
 @pytest.mark.slow
 def test_nobody_keeps_asking_for_the_batches_of_abandoned_proposals() -> None:
-    assert not run_seed(1_531, business=False).violations
+    assert not run_seed(1_531, rules=FIRST_RULES).violations
 
 
 @pytest.mark.slow

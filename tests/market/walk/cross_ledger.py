@@ -57,6 +57,11 @@ def _carried(room, *changes):
     return carried(room, *changes)
 
 
+def linking(room):
+    """Return a transaction that links both ledgers, under Simplex."""
+    return _carried(room, *map(_link, FOREIGN))
+
+
 def vote_of(ledger, trade):
     return TradeVote.EARMARKED if (ledger[0] + trade[0]) % 4 else TradeVote.REFUSED
 

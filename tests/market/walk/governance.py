@@ -21,8 +21,8 @@ ALICE, BOB, BROKER, OPERATOR = map(account, ("alice", "bob", "broker", "operator
 
 
 def carried(room, *changes):
-    made = Propose(room.pick(list(VOTERS)), room.salt(), "a proposal", (option(*changes),))
-    return [made, *(CastVote(voter, made.id, (1,)) for voter in list(VOTERS)[:3])]
+    made = Propose(room.pick(room.voters), room.salt(), "a proposal", (option(*changes),))
+    return [made, *(CastVote(voter, made.id, (1,)) for voter in room.voters[: 66 * len(room.voters) // 100 + 1])]
 
 
 def draw_governance(room, kind):

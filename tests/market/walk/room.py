@@ -131,7 +131,7 @@ from tests.market.walk import (
 )
 from tests.market.walk.contract_terms import PRICE, draw_terms
 from tests.market.walk.credit import draw_credit
-from tests.market.walk.governance import draw_governance
+from tests.market.walk.governance import VOTERS, draw_governance
 from tests.market.walk.keys import draw_draft, draw_recovery
 from tests.market.walk.stage import (
     COINS,
@@ -228,6 +228,8 @@ class Room:
     dice: Dice
     signs: dict[bytes, str] = field(default_factory=_fixed_names)
     """account -> name of the key that signs for it"""
+    voters: Sequence[bytes] = tuple(VOTERS)
+    """The accounts of the validators."""
     instructions: list[instructions.Instruct] = field(default_factory=list)
     offers: list[offers.PlaceOffer] = field(default_factory=list)
     escrows: list[escrow.OpenEscrow] = field(default_factory=list)

@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -462,9 +462,6 @@ def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Sta
     """The market as every walk finds it. Nobody changes it: ``again`` gives a stage to walk on."""
     stage = Stage.of(engine, retention_days)
     stage.checked, stage.earlier_rules = False, earlier_rules
-    security, money = AssetKind.SECURITY, AssetKind.MONEY
-    bond, share, issuer = "Bond of the issuer", "Share of the issuer", account("issuer")
-    csdc, ccdc, pboc = account("csdc"), account("ccdc"), account("pboc")
 
     def do(operations: Operation | Sequence[Operation], *signers: str) -> None:
         listed = (operations,) if isinstance(operations, Operation) else tuple(operations)
@@ -472,6 +469,21 @@ def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Sta
         outcome = stage.block([(signed, listed)], stage.now_ms + 1_000)
         assert outcome.receipt(0).succeeded, (listed[outcome.receipt(0).operation], outcome.receipt(0).reason)
 
+    found(stage, do)
+    if stage.rules_version >= 5 and type(stage) is Stage:  # The state of a real chain follows from its blocks alone.
+        place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
+        stage.version = with_links(with_debts(stage.version, place), place)
+    stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
+    stage.mirrored = stage.version
+    stage.add_up()
+    return stage
+
+
+def found(stage: Stage, do: Callable[..., None], *, has_crowd: bool = True) -> None:
+    """Call ``do`` with the operations and the signers of each founding transaction."""
+    security, money = AssetKind.SECURITY, AssetKind.MONEY
+    bond, share, issuer = "Bond of the issuer", "Share of the issuer", account("issuer")
+    csdc, ccdc, pboc = account("csdc"), account("ccdc"), account("pboc")
     do(
         [
             Define(BOND, security, 0, issuer, bond),
@@ -487,7 +499,7 @@ def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Sta
     )  # fmt: skip
     do([opening(name) for name in (*LOOSE, *CUSTODY)], "alice")
     many = crowd()
-    for part in (many[:130], many[130:]):
+    for part in (many[:130], many[130:]) if has_crowd else ():
         do([opening(name) for name in part], "alice")
         do([RegisterAccount(opened(name), account("giant"), csdc, Tier.INVESTOR, AccountKind.OWN) for name in part],
            "giant", "csdc")  # fmt: skip
@@ -537,10 +549,3 @@ def founded(engine: str, earlier_rules: int = 0, retention_days: int = 0) -> Sta
     do([calendar("A"), calendar("B", utc_offset_minutes=600, late=Lateness.MOVE)], "operator")
     do([AgreeLink(b"CSDC", b"CCDC", BOND[:12], 100_000), AgreeLink(b"CCDC", b"CSDC", BOND[:12], 100_000)],
        "csdc", "ccdc")  # fmt: skip
-    if stage.rules_version >= 5 and type(stage) is Stage:  # The state of a real chain follows from its blocks alone.
-        place = BlockContext(stage.height, stage.now_ms, stage.spec, stage.rules_version)
-        stage.version = with_links(with_debts(stage.version, place), place)
-    stage.checked, stage.reference, stage.spots = True, copy_into(_reference, stage.version), spots(stage.version)
-    stage.mirrored = stage.version
-    stage.add_up()
-    return stage

@@ -4,7 +4,9 @@ Plain dictionaries, one transaction after the other, no tree, no shortcuts. ``re
 bytes and computes every receipt, every state root and every receipts root on its own.
 
 Market business is checked by ``debts.py``. In a run that has some, this ledger takes the outcomes of those transactions
-and the state roots from the evidence, and still computes all other receipts, the fees and the elections.
+and the state roots from the evidence, and still computes all other receipts, the fees and the elections. Business that
+may use any operation can change all of these; then the ledger follows only the validators and the rules version.
+The table SHARED, in which later rules versions keep indexes, is always taken from the evidence.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from p2pledger.primitives.chain.versions import Gate
 __all__ = ["Books", "History", "Page", "identifier_of", "replay", "unpack"]
 
 LIMIT = 2**64
-LOOKALIKES, OFFERS, TABLES = 22, 34, 64
+LOOKALIKES, OFFERS, SHARED = 22, 34, 63
 ESCROWED, EXPIRY = 3, b"\x03"
 USED, LATE, SELF_TRADE = 51, 55, 57
 NAMED = {LATE: "expiry of the offer"}
@@ -163,6 +165,9 @@ class Books:
         self.reports: dict[tuple[bytes, int], tuple[int, int, int]] = {}
         self.finality: dict[bytes, int] = {}
         self.offers: dict[bytes, tuple[Any, ...]] = {}
+        self.shared: dict[bytes, bytes | None] = {}
+        self.activations: dict[int, int] = {}
+        """rules version -> its first epoch"""
         self.election = self._election(genesis_hash)
         self._undo: list[Callable[[], None]] = []
 
@@ -243,6 +248,30 @@ class Books:
             receipts.append((identifier, code, operation))
         self._reward(height, header[7], earned)
         return receipts
+
+    def follow_block(self, header: Any, applied: Iterable[Any]) -> list[str]:
+        """Enter the operations on validators and rules of the transactions that succeeded. Return the faults."""
+        self.height, faults = header[4], []
+        for body in applied:
+            if not self.height <= body[2] <= self.height + self.parameters[0]:
+                faults.append("applies a transaction outside its validity")
+            for code, *fields in body[6]:
+                if (code in (13, 14) and self._apply_seats(code, *fields)) or (code == 15 and self._activate(*fields)):
+                    faults.append(f"applies an operation {code} that the reference ledger refuses")
+        return faults
+
+    def _activate(self, version: int, epoch: int, approvals: Any) -> int:
+        if version <= max([self.rules_version, *self.activations]) or epoch < self.epoch_of(self.height) + 2:
+            return EPOCH
+        if not self._is_approved(b"p2pl.ru1" + pack([self.network, version, epoch]), approvals):
+            return APPROVALS
+        self.activations[version] = epoch
+        return OK
+
+    def _is_approved(self, message: bytes, approvals: Any) -> bool:
+        weights = {key: weight for key, weight, _ in self.seats_of(self.epoch_of(self.height))}
+        agreed = sum(weights.get(key, 0) for key, mark in approvals if _signature_is_valid(key, mark, message))
+        return bool(3 * agreed > 2 * sum(weights.values()))
 
     def _expire_offers(self) -> None:
         """Run the scheduled tasks that are due by the block's time, in order, within the block's budget."""
@@ -498,10 +527,7 @@ class Books:
                 return EPOCH
             if {key for key, _, _ in seats} & {key for key, _ in self.reports}:
                 return SEATS
-            weights = {key: weight for key, weight, _ in self.seats_of(now)}
-            words = b"p2pl.sv1" + pack([self.network, epoch, seats])
-            agreed = sum(weights.get(key, 0) for key, mark in approvals if _signature_is_valid(key, mark, words))
-            if 3 * agreed <= 2 * sum(weights.values()):
+            if not self._is_approved(b"p2pl.sv1" + pack([self.network, epoch, seats]), approvals):
                 return APPROVALS
             self._set(self.seats, epoch, seats)
             for key, _, _ in seats:
@@ -569,7 +595,8 @@ class Books:
             list(self.taken.items()),
             *([] for _ in range(LOOKALIKES + 1, OFFERS)),
             [(name, pack([1, *row])) for name, row in self.offers.items()],
-            *([] for _ in range(OFFERS + 1, TABLES)),
+            *([] for _ in range(OFFERS + 1, SHARED)),
+            [(key, value) for key, value in self.shared.items() if value is not None],
         ]
         return [sorted(table) for table in rows]
 
@@ -634,8 +661,7 @@ def replay(evidence: Evidence) -> History:
     parent = digest(b"p2pl.bl1", pack([*start, bytes(32), bytes(32), seats, books.rules_version, b""]))
     parent_time_ms, parent_view = genesis_time_ms, 0
     state_root, receipts_root = books.root(), list_root([])
-    roots_given = {block.height: block.root for block in evidence.changes}
-    stored = {height: codes for _, height, codes in evidence.receipts}
+    changes = {block.height: block for block in evidence.changes}
     seen: set[bytes] = set()
     chain: dict[int, bytes] = {}
     for claim in evidence.finals:
@@ -648,6 +674,8 @@ def replay(evidence: Evidence) -> History:
         (_, network, epoch, view, own_height, own_parent, time_ms, proposer, batches_root, *roots) = header
         own_epoch = books.epoch_of(height)
         seated = books.seats_of(own_epoch)
+        in_force = [version for version, epoch in books.activations.items() if epoch <= own_epoch]
+        books.rules_version = max([books.rules_version, *in_force])
         leader = seated[view % len(seated)][0] if is_simplex else proposer
         slot = height if books.engine == "pow" else (time_ms - genesis_time_ms) // books.parameters[16]
         before = (books.network, own_epoch, height, parent, seats_hash(seated), books.rules_version)
@@ -672,6 +700,7 @@ def replay(evidence: Evidence) -> History:
         makers = {key for number, found in books.seats.items() if number <= own_epoch + 1 for key, _, _ in found}
         seen |= set(digests)
         transactions: list[tuple[Any, Any]] = []
+        names: list[bytes] = []
         for name in digests:
             if name not in evidence.batches:
                 faults.append(f"batch {name.hex()[:16]} of final height {height} was stored by nobody")
@@ -683,20 +712,24 @@ def replay(evidence: Evidence) -> History:
             if not _signature_is_valid(batch[2], signature, b"p2pl.bs1" + own):
                 faults.append(f"batch {name.hex()[:16]} of final height {height} has a forged signature")
             for body, signatures in batch[5]:
-                message = b"p2pl.ts1" + identifier_of(body)
+                names.append(identifier_of(body))
+                message = b"p2pl.ts1" + names[-1]
                 if not all(_signature_is_valid(key, mark, message) for key, mark in signatures):
                     faults.append(f"a transaction of final height {height} has a forged signature")
                 transactions.append((body, signatures))
-        given = {
-            index: outcome
-            for index, ((body, _), outcome) in enumerate(
-                zip(transactions, iter_unpack(">HH", stored.get(height, b"")), strict=False)
-            )
-            if identifier_of(body) in evidence.business
-        }
-        receipts = books.execute_block(header, transactions, given)
-        history.business[height] = [each for at in given if not receipts[at][1] for each in transactions[at][0][6]]
-        state_root = roots_given.get(height) or books.root()
+        changed = changes.get(height)
+        outcomes = iter_unpack(">HH", changed.codes if changed else b"")
+        receipts = [(name, *outcome) for name, outcome in zip(names, outcomes, strict=False)]
+        if evidence.is_modelled:
+            given = {at: receipt[1:] for at, receipt in enumerate(receipts) if receipt[0] in evidence.business}
+            receipts = books.execute_block(header, transactions, given)
+            history.business[height] = [each for at in given if not receipts[at][1] for each in transactions[at][0][6]]
+        else:
+            applied = [body for (body, _), (_, code, _) in zip(transactions, receipts, strict=False) if not code]
+            faults += [f"the final block of height {height} {each}" for each in books.follow_block(header, applied)]
+        if changed:
+            books.shared.update((key, value) for table, key, value in changed.rows if table == SHARED)
+        state_root = changed.root if changed and evidence.business else books.root()
         receipts_root = list_root([pack([1, *receipt]) for receipt in receipts])
         history.pages[height] = Page(height, chain[height], tuple(receipts), state_root)
         parent, parent_time_ms, parent_view = chain[height], time_ms, view

@@ -342,4 +342,4 @@ def audit(evidence: Evidence, history: History) -> tuple[list[str], Counter[str]
 
 
 def check_debts(evidence: Evidence, history: History) -> list[str]:
-    return audit(evidence, history)[0]
+    return audit(evidence, history)[0] if evidence.business and evidence.is_modelled else []

@@ -17,6 +17,7 @@ __all__ = ["check_validity"]
 _BY_ASSET = (2, 3, 4)
 _WITHOUT_MARKET = (0, 1, 5, 6, 7, 9, 10, 11, 12, 13, 14)
 """Beside market business, the reference ledger knows these tables whole, and its own assets in the others above."""
+_OF_SEATS = (7, 13)
 
 
 def check_validity(evidence: Evidence, history: History) -> list[str]:
@@ -59,13 +60,14 @@ def check_validity(evidence: Evidence, history: History) -> list[str]:
 
     newest = max(history.pages, default=0)
     tables = history.books.tables()
+    modelled = _BY_ASSET + _WITHOUT_MARKET if evidence.is_modelled else _OF_SEATS
     for state in evidence.states:
         if state.height == newest:
             for number, (theirs, ours) in enumerate(zip(state.tables, tables, strict=True)):
                 rows = list(theirs)
                 if evidence.business and number in _BY_ASSET:
                     rows = [row for row in rows if row[0][:16] in history.books.assets]
-                if rows != ours and (not evidence.business or number in _BY_ASSET + _WITHOUT_MARKET):
+                if rows != ours and (not evidence.business or number in modelled):
                     faults.append(
                         f"{state.node} has other rows in table {number} after height {newest} than the reference ledger"
                     )

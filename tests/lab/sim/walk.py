@@ -1,0 +1,252 @@
+"""The market's random walk (``tests/market/walk``) as the business of a simulated network.
+
+The walk draws each block from the newest final state, and a client submits it. A seed concentrates on a few features,
+so that its short run reaches their later operations (swarm testing: Groce et al., 2012). Meanwhile the validators may
+change, and the rules may be upgraded.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, islice
+from typing import TextIO
+
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rules_in_force import activations
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.sim.checkers.books import identifier_of, unpack
+from p2pledger.lab.sim.market import Market, Order
+from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.run import Outcome, Run, run_scenario
+from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.lab.sim.timekeeper import POLL_US, Business
+from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.sweep import next_work_ms
+from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.transactions import Report, SetValidators
+from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.names import account_of_key
+from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.schema.forms import Operation
+from tests.market.market_world import account
+from tests.market.small_market import key
+from tests.market.walk import cross_ledger, stage
+from tests.market.walk.episodes import draw_episode
+from tests.market.walk.room import KINDS, PEOPLE, Room, SeededDice
+from tests.market.walk.sessions import draw_session
+from tests.market.walk.walker import Signed, Walker, cached_rows
+from tests.market.walk.ways import spots
+
+REAL_STORAGE_EVERY = 5
+_STEPS = 8
+"""Blocks of the walk in one seed, beside those of an episode or a trading session."""
+_MAX_PLAYED = 30
+_KINDS = [kind for kind in KINDS if kind not in (SetValidators, ActivateRules, Report)]
+"""The walk's draws of these three would break the assumptions of the network."""
+_BY_FEATURE = [kinds for feature in FEATURES if (kinds := [kind for kind in _KINDS if kind in feature.rules])]
+
+Weights = dict[str, int]
+
+
+def draw_scenario(seed: int) -> Scenario:
+    """Return the network and the faults of a seed. A third of the seeds begin under the previous rules version."""
+    rules = RULES_VERSIONS[-2] if seed % 3 == 1 else NEWEST_RULES
+    drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
+    return replace(drawn, orders=0, offers=0, bound_s=5 * drawn.bound_s)
+
+
+def run_walk(scenario: Scenario, transcript: TextIO | None = None) -> Outcome:
+    with cached_rows():
+        return run_scenario(scenario, transcript, market=WalkMarket(scenario), business=Walk)
+
+
+def _draw_weights(scenario: Scenario, names: Sequence[str], chance: random.Random) -> list[Weights]:
+    """Return the validator sets in their order. In the last one every node has a seat, and so must catch up."""
+    equal = dict.fromkeys(names, 1)
+    if len(names) == 1 or chance.randrange(3):
+        return [equal]
+
+    def draw(options: Sequence[int]) -> Weights:
+        while True:
+            weights = {name: weight for name in names if (weight := chance.choice(options))}
+            if 3 * sum(weights.get(name, 0) for name in scenario.faulty) < sum(weights.values()):
+                return weights
+
+    some, everybody = draw((0, 1, 1, 2)), draw((1, 1, 2, 3))
+    return chance.choice(([some, everybody], [equal, some, everybody]))
+
+
+class WalkMarket(Market):
+    """The members of the walk, on the network of a scenario."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        chance = stream(scenario.seed, "market")
+        super().__init__(scenario.seed, scenario.validators, chance, profile=scenario.profile)
+        self.brokers = list(PEOPLE)
+        self.keys = {name: key(name) for name in PEOPLE}
+        self.node_keys = {name: key(name) for name in self.node_names}
+        self.weights = _draw_weights(scenario, self.node_names, chance)
+        walked = stage.genesis("simplex", chance.choice((0, 0, 1)))
+        own = "replay_window", "due_per_block", "retention_days", "duplicate_window_days"
+        parameters = replace(
+            self.genesis.parameters,
+            epoch_blocks=chance.choice((4, 6, 9)),
+            **{name: getattr(walked.parameters, name) for name in own},
+        )
+        self.genesis = replace(
+            walked,
+            name=self.genesis.name,
+            profile=scenario.profile,
+            validators=self.seats(self.weights[0]),
+            parameters=parameters,
+            rules=scenario.rules_version,
+        ).check()
+
+    def seats(self, weights: Weights) -> tuple[Validator, ...]:
+        seats = (Validator(key(name).public_key, weight, name) for name, weight in weights.items())
+        return tuple(sorted(seats, key=lambda seat: seat.key))
+
+    def openings(self) -> list[Order]:
+        return []
+
+
+class _Stage(stage.Stage):
+    """Only signs, and shows the network's state to the draws."""
+
+    verifies_signatures = True
+
+    @property
+    def rules_version(self) -> int:
+        return self.earlier_rules or NEWEST_RULES
+
+
+class _Walker(Walker):
+    """Keeps each block for the network instead of executing it."""
+
+    block: tuple[Sequence[Signed], int]
+
+    def send(self, transactions: Sequence[Signed], time_ms: int) -> None:
+        self.block = transactions, time_ms
+
+
+class Walk(Business):
+    """Founds the market, walks, and changes the network. Its blocks are spread over the time of the faults."""
+
+    def __init__(self, run: Run) -> None:
+        super().__init__(run.world)
+        genesis, seed = run.genesis, run.scenario.seed
+        self._run, self._market, self._chance = run, run.market, stream(seed, "walk")
+        self._stage = _Stage(genesis, self.state, self.state, Chainspec.of(genesis))
+        self._room = Room(self._stage, SeededDice(self._chance))
+        self._room.signs.update({account_of_key(pair.public_key): name for name, pair in run.market.node_keys.items()})
+        self._walker = _Walker(self._stage, self._room)
+        self._weights = run.market.weights[1:]
+        self._blocks, self._next_us, self._next_height = self._script(), 0, 0
+        self._is_founded = False
+        run.evidence.is_modelled = False
+        for weights in run.market.weights:
+            self.world.unseated |= {key(name).public_key for name in run.market.node_names if name not in weights}
+
+    def ended(self, code: int) -> None:
+        if code and not self._is_founded:
+            self._breach("progress", f"the founding of the market was refused: {Reason(code).title}")
+
+    def step(self) -> None:
+        self.follow()
+        is_waiting = self.world.now_us < self._next_us or self.height < self._next_height
+        if not is_waiting and not any(client.waiting for client in self._run.clients):
+            self._look()
+            if next(self._blocks, True):
+                for finding in check_invariants(self.state):
+                    self._breach("invariants", str(finding))
+                self.is_done = True
+                return
+            self._submit(*self._walker.block)
+        self.world.after(POLL_US, self.step)
+
+    def _breach(self, checker: str, sentence: str) -> None:
+        self.world.evidence.breaches.append((checker, "world", sentence))
+
+    @property
+    def _epoch(self) -> int:
+        return self._stage.spec.epoch_of(self.height + 1)
+
+    @property
+    def _has_work(self) -> bool:
+        return (work_ms := next_work_ms(self.state)) is not None and work_ms <= self.now_ms
+
+    def _look(self) -> None:
+        shown = self._stage
+        if shown.version is not self.state:
+            shown.version, shown.height, shown.spots = self.state, self.height, spots(self.state)
+        shown.now_ms = self.now_ms
+        is_upgraded = activations(self.state).get(NEWEST_RULES, self._epoch + 1) <= self._epoch
+        shown.earlier_rules = 0 if is_upgraded else shown.genesis.rules
+        self._room.voters = [account_of_key(seat.key) for seat in shown.books.validators_in_force(self._epoch).members]
+
+    def _submit(self, transactions: Sequence[Signed], time_ms: int) -> None:
+        self.move_clocks(time_ms - self.now_ms)
+        if transactions:
+            bodies = {signed: unpack(signed)[0] for signed, _ in transactions}
+            self._run.submit([Order(data, identifier_of(body), body[2], 3, "walk") for data, body in bodies.items()])
+        elif self._has_work:
+            self._next_height = self.height + 1
+
+    def _script(self) -> Iterator[None]:
+        """Yield after each block that the walker has drawn."""
+        walker, room, chance = self._walker, self._room, self._chance
+        yield walker.send(self._founding(), 0)
+        while not self.state.count(Table.LEDGER_LINKS):  # A Byzantine node may have been the first to report it.
+            yield walker.send([], 0)
+        self._is_founded = True
+        chosen = chance.choices(_BY_FEATURE, [len(set(kinds)) for kinds in _BY_FEATURE], k=chance.choice((1, 2, 3)))
+        kinds = [*chain(*chosen), *chance.sample(_KINDS, 2)]
+        changes_from, played_at = chance.randrange(1, _STEPS // 2), chance.randrange(8 * _STEPS)
+        for step in range(_STEPS):
+            self._next_us = self.world.now_us + self._run.scenario.duration_us // _STEPS
+            if step == played_at:
+                blocks = walker.play(draw_episode(room)) if room.one_in(2) else walker.trade(draw_session(room))
+                yield from islice((None for _ in blocks if walker.block[0] or self._skip()), _MAX_PLAYED)
+            room.pick((*[walker.fill] * 8, lambda _: walker.operate_together(), lambda _: walker.be_careless()))(kinds)
+            if step >= changes_from:
+                walker.send([*self._changes(), *walker.block[0]], walker.block[1])
+            yield
+        while self._weights or self._stage.rules_version < NEWEST_RULES or self._has_work:
+            # A network makes no blocks for an activation that waits.
+            is_stuck = self._stage.rules_version < NEWEST_RULES
+            yield walker.send(self._changes() or [room.transaction(walker.draw(kinds)) for _ in range(is_stuck)], 0)
+
+    def _skip(self) -> bool:
+        """Pass over most empty blocks of an episode: hourly blocks would take too long."""
+        if self._room.one_in(12):
+            return True
+        self._stage.now_ms = self._walker.block[1]
+        return False
+
+    def _signed(self, operations: Sequence[Operation], *signers: str) -> Signed:
+        return self._stage.signed(operations, signers, account(signers[0]), valid_for=90), tuple(operations)
+
+    def _founding(self) -> list[Signed]:
+        founding = []
+        stage.found(self._stage, lambda *given: founding.append(self._signed(*given)), has_crowd=False)
+        links = cross_ledger.linking(self._room)
+        return [*founding, self._signed(links, "keeper", *self._room.signers(links))]
+
+    def _changes(self) -> list[Signed]:
+        """Return the upgrade and the next change of validators, until they have been made. They may miss an epoch."""
+        books, network_id, epoch = self._stage.books, self._stage.spec.network_id, self._epoch
+        approvers, changes = self._market.node_keys.values(), []
+        if self._stage.rules_version < NEWEST_RULES and not activations(self.state):
+            changes.append(ActivateRules.approved(network_id, NEWEST_RULES, epoch + 3, approvers))
+        if self._weights:
+            convicted = {row_key[:32] for row_key, _ in rows(self.state, Table.EVIDENCE)}
+            seats = tuple(seat for seat in self._market.seats(self._weights[0]) if seat.key not in convicted)
+            if books.validators_in_force(epoch + 2).members != seats:
+                changes.append(SetValidators.approved(network_id, epoch + 2, seats, approvers))
+            elif books.validators_in_force(epoch).members == seats:
+                del self._weights[0]
+        return [self._signed([change], "keeper") for change in changes]
