@@ -17,6 +17,7 @@ __all__ = [
     "CROSS_PART_TAG",
     "CROSS_SALT_TAG",
     "CROSS_TRADE_TAG",
+    "DELEGATION_TAG",
     "DRAFT_TAG",
     "ENTRY_TAG",
     "ENVELOPE_TAG",
@@ -70,6 +71,7 @@ GENESIS_TAG: Final = b"p2pl.ge1"
 FOUNDING_TAG: Final = b"p2pl.fo1"
 CONTACT_TAG: Final = b"p2pl.co1"
 HELLO_TAG: Final = b"p2pl.he1"
+DELEGATION_TAG: Final = b"p2pl.dl1"
 SEAL_TAG: Final = b"p2pl.se1"
 KEY_ACCOUNT_TAG: Final = b"p2pl.ak1"
 STAKE_TAG: Final = b"p2pl.sk1"

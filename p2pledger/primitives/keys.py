@@ -11,8 +11,9 @@ from nacl.bindings import crypto_sign, crypto_sign_keypair, crypto_sign_seed_key
 
 from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import DELEGATION_TAG
 
-__all__ = ["Keypair", "verify"]
+__all__ = ["Delegation", "Keypair", "verify"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +56,32 @@ class Keypair:
     def is_external(self) -> bool:
         """Whether an external program signs, which may be slow."""
         return False
+
+    @property
+    def trouble(self) -> str:
+        """Why a node's external signer is away, so that signing raises ``SignerFailed``. Otherwise empty."""
+        return ""
+
+    def session_key(self) -> tuple[Keypair, Delegation] | None:
+        """Return the key that may sign this key's handshakes. Only a node with an external signer has one."""
+        return None
+
+
+@dataclass(frozen=True, slots=True)
+class Delegation:
+    """A key's signed permission for ``session_key`` to open sessions in its name, until a Unix time."""
+
+    network_id: bytes
+    session_key: bytes
+    expires_ms: int
+    signature: bytes = b""
+
+    @property
+    def message(self) -> bytes:
+        return DELEGATION_TAG + self.network_id + self.session_key + self.expires_ms.to_bytes(8, "big")
+
+    def is_signed_by(self, public_key: bytes) -> bool:
+        return len(self.signature) == 64 and verify(public_key, self.signature, self.message)
 
 
 def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:

@@ -81,6 +81,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind, sealed_header
 from p2pledger.primitives.chain.parameters import FORK_HORIZON
 from p2pledger.primitives.chain.records import BlockRecord, Record, VoteRecord
+from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import Keypair
 
@@ -959,7 +960,13 @@ class ChainEngine(Engine):
         if block.id in self._tree:
             return
         assert not self._rule.slotted or header.view > producer.promise.slot, "a second block in a slot"
-        sealed = block.sealed(producer.keypair)
+        try:
+            sealed = block.sealed(producer.keypair)
+        except SignerFailed:  # The signer may have sealed it all the same, so the slot is spent.
+            if self._rule.slotted:
+                producer.promise = replace(producer.promise, slot=header.view)
+            producer.decline(parent.ref.id, header.view)
+            return
         node = self._plant(sealed, parent, verdict, standing, b"")
         node.accepted = True
         records = self._records_of(sealed)

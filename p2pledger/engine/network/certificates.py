@@ -38,6 +38,9 @@ __all__ = ["OPEN_AUTHORITY_SEED", "NodeCertificate", "open_authority"]
 OPEN_AUTHORITY_SEED: Final = sha256(b"p2pledger open authority: this key is public and authenticates nothing").digest()
 """The private key of the open authority (an Ed25519 seed)."""
 
+DELEGATION_PROTOCOL: Final = "p2pledger-delegation/1"
+"""Agreed by ALPN, before either end greets, if both understand a ``hello`` that a session key has signed."""
+
 _AUTHORITY_NAME: Final = b"p2pledger open authority"
 _NODE_NAME: Final = b"p2pledger node"
 _INTEGER, _BITS, _OCTETS, _OID, _UTF8, _UTC_TIME, _TIME, _SEQUENCE, _SET = 2, 3, 4, 6, 12, 23, 24, 48, 49
@@ -161,6 +164,7 @@ class NodeCertificate:
 def _context(protocol: int) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.set_alpn_protocols([DELEGATION_PROTOCOL])
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(cadata=_authority_certificate())

@@ -8,6 +8,9 @@ the genesis, the role and the hashes of *both* certificates, so it is worth noth
 in the middle, or who kept an old one, shows another certificate, and the signature does not fit. A ``hello`` that comes
 back to its sender carries the sender's own key, and is refused for that.
 
+A node whose key is in an external signer signs ``hello`` with a session key instead, where TLS has shown that the other
+end understands that. Such a ``hello`` has type 4, and ends with the node key's delegation to the session key.
+
 A session is open when ``accept`` was both sent and received. Until then nothing else is read. What is checked, in this
 order, with the code of the refusal:
 
@@ -16,7 +19,7 @@ order, with the code of the refusal:
     network and genesis               wrong_network, wrong_genesis
     not oneself, not somebody else    own_key, wrong_peer (the one who was called has another key); only the operator of
                                       a node comes as a client with its own key
-    signature                         bad_signature
+    signature                         bad_signature, delegation_expired
     admission                         as the callable says: unknown_node, duplicate_session, ...
 """
 
@@ -33,7 +36,7 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import HELLO_TAG
-from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.keys import Delegation, Keypair, verify
 
 __all__ = [
     "WIRE_VERSIONS",
@@ -75,11 +78,13 @@ class Hello:
     role: int
     name: str
     signature: bytes
+    delegation: Delegation | None = None
 
     def encode(self) -> bytes:
+        grant = self.delegation
         return encode(
             (
-                1,
+                1 if grant is None else 4,
                 self.wire_versions,
                 self.network_id,
                 self.genesis_hash,
@@ -87,6 +92,7 @@ class Hello:
                 self.role,
                 self.name,
                 self.signature,
+                *(() if grant is None else (grant.session_key, grant.expires_ms, grant.signature)),
             )
         )
 
@@ -113,21 +119,22 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
     """PeerFault ``malformed`` for everything that does not belong into a handshake."""
     values = decode(payload, limit_bytes=HANDSHAKE_LIMIT_BYTES, what="handshake")
     kind = values[0] if type(values) is tuple and values else None
-    if type(kind) is not int or kind not in (1, 2, 3):
+    if type(kind) is not int or kind not in (1, 2, 3, 4):
         raise PeerFault("the frame is not part of a handshake", code="malformed")
-    if kind == 1:
-        fields = Fields(values, what="hello", count=8, version=1)
+    if kind in (1, 4):
+        fields = Fields(values, what="hello", count=8 if kind == 1 else 11, version=kind)
         versions = fields.array("wire_versions", most=_MAX_WIRE_VERSIONS)
         if any(type(version) is not int for version in versions):
             raise PeerFault("field wire_versions of hello is not an array of integers", code="malformed")
         return Hello(
             versions,
-            fields.binary("network_id", 8),
+            network_id := fields.binary("network_id", 8),
             fields.binary("genesis_hash", 32),
             fields.binary("node_key", 32),
             fields.integer("role"),
             fields.text("name", most=_MAX_NAME_BYTES),
             fields.binary("signature", 64),
+            None if kind == 1 else _delegation(network_id, fields),
         )
     if kind == 2:
         return Accept(Fields(values, what="accept", count=2, version=2).integer("wire_version"))
@@ -136,6 +143,11 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
     if not _CODE.fullmatch(code):
         raise PeerFault("the refuse message has an invalid code", code="malformed")
     return Refuse(code, sentence)
+
+
+def _delegation(network_id: bytes, fields: Fields) -> Delegation:
+    key, expires_ms = fields.binary("session_key", 32), fields.integer("expires_ms")
+    return Delegation(network_id, key, expires_ms, fields.binary("delegation", 64))
 
 
 def hello_message(genesis_hash: bytes, role: int, own_certificate: bytes, peer_certificate: bytes) -> bytes:
@@ -173,6 +185,8 @@ class Handshake:
         "_local",
         "_peer_certificate",
         "_proved",
+        "_session_key",
+        "_unix_ms",
         "claimed",
         "identity",
     )
@@ -185,8 +199,15 @@ class Handshake:
         peer_certificate: bytes,
         admit: Admission,
         expected_key: bytes | None = None,
+        unix_ms: int | None = None,
+        session_key: tuple[Keypair, Delegation] | None = None,
     ) -> None:
-        """``expected_key`` is the node key of the one who was called, where there is one."""
+        """``expected_key`` is the node key of the one who was called, where there is one.
+
+        Where both ends understand delegations, ``unix_ms`` is the present time, and ``session_key`` signs for this end.
+        """
+        self._unix_ms = unix_ms
+        self._session_key = session_key if session_key and session_key[1].network_id == local.genesis_hash[:8] else None
         self._local = local
         self._certificate = certificate
         self._peer_certificate = peer_certificate
@@ -199,6 +220,7 @@ class Handshake:
     def hello(self) -> bytes:
         local = self._local
         message = hello_message(local.genesis_hash, local.role, self._certificate, self._peer_certificate)
+        signer, delegation = self._session_key or (local.keypair, None)
         return Hello(
             WIRE_VERSIONS,
             local.genesis_hash[:8],
@@ -206,7 +228,8 @@ class Handshake:
             local.keypair.public_key,
             local.role,
             local.name,
-            local.keypair.sign(message),
+            signer.sign(message),
+            delegation,
         ).encode()
 
     def receive(self, payload: bytes) -> bytes | None:
@@ -261,13 +284,26 @@ class Handshake:
             )
         # As the other side saw them: its own certificate first.
         message = hello_message(local.genesis_hash, hello.role, self._peer_certificate, self._certificate)
-        if not verify(hello.node_key, hello.signature, message):
+        if not verify(self._signer_of(hello), hello.signature, message):
             raise PeerFault("the signature of hello is not valid for this TLS session", code="bad_signature")
         refusal = self._admit(Identity(hello.node_key, hello.role, hello.name))
         if refusal is not None:
             code, sentence = refusal
             raise PeerFault(sentence, code=code)
         return version
+
+    def _signer_of(self, hello: Hello) -> bytes:
+        """Return the key that must have signed: the node key, or a session key with a valid delegation."""
+        delegation = hello.delegation
+        if delegation is None:
+            return hello.node_key
+        if self._unix_ms is None:
+            raise PeerFault("hello has a delegation, which was not negotiated", code="malformed")
+        if not delegation.is_signed_by(hello.node_key):
+            raise PeerFault("the node key has not signed the delegation in hello", code="bad_signature")
+        if delegation.expires_ms <= self._unix_ms:
+            raise PeerFault("the session key has expired by this end's clock", code="delegation_expired")
+        return delegation.session_key
 
     @staticmethod
     def refusal(fault: PeerFault) -> bytes:

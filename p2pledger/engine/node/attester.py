@@ -22,6 +22,7 @@ from p2pledger.engine.node.mempool import Candidate
 from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transaction
+from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
 
@@ -66,7 +67,10 @@ class Attester:
             account_of_key(key),
             (AttestLatency(key, period.height, median_high(self._samples_ms)),),
         )
-        return Candidate(body.sign([self._keypair]), body.id, body.valid_until, 1)
+        try:
+            return Candidate(body.sign([self._keypair]), body.id, body.valid_until, 1)
+        except SignerFailed:
+            return None
 
 
 def _has_business(outcome: Outcome) -> bool:

@@ -48,6 +48,7 @@ from p2pledger.engine.node.submissions import Desk
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
 from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Intake"]
@@ -106,6 +107,8 @@ class Intake:
         self._sequence = 0
         self._slot = -1
         """The family's ``batch_slot`` when the last own batch was made."""
+        self._unsigned: deque[tuple[list[bytes], tuple[Segment, ...]]] = deque()
+        """Batches that wait for an external signer. Nothing is admitted meanwhile, so the mempool bounds them."""
         self._own_open: set[bytes] = set()
         """Own batches that are not final."""
         self._arrived: deque[_Arrived] = deque()
@@ -279,7 +282,9 @@ class Intake:
 
     @property
     def makes_batches(self) -> bool:
-        """Whether others take the batches of this node."""
+        """Whether this node can sign batches, and others take them."""
+        if self._home.keypair.trouble:
+            return False
         return self._family.pending_restart is None and self.may_make(self._own_key, self._family.validators.epoch)
 
     @property
@@ -314,6 +319,11 @@ class Intake:
         now_ms, mempool = self._out.now_ms, self.desk.mempool
         oldest_ms = mempool.oldest_ms
         closed = False
+        while self._unsigned and not self._home.keypair.trouble and self._lane_has_room():
+            if not self._make_batch(*self._unsigned.popleft()):
+                self._unsigned.rotate(1)  # It stays the first.
+                break
+            closed = True
         while oldest_ms is not None and self._lane_has_room():
             due = mempool.fills_batch or now_ms >= oldest_ms + self._family.batch_delay_ms(self._parameters)
             if not due and (self.desk.is_checking or self._is_too_early() or self._own_batch_waits()):
@@ -332,19 +342,25 @@ class Intake:
         for piece in cut(transactions, segments, columns.work(costs_in(self._rules_version)), self._limits):
             self._make_batch(*piece)
 
-    def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
+    def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> bool:
+        """Return False if the signer has failed. The batch is then made when it is back."""
         self._sequence += 1
         self._slot = self._family.batch_slot
         epoch = self._family.validators.epoch
-        columns = make_batch(
-            transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence
-        )
+        try:
+            columns = make_batch(
+                transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence
+            )
+        except SignerFailed:
+            self._unsigned.append((transactions, segments))
+            return False
         data = columns.data
         held = HeldBatch(data, columns, self._out.now_ms, self._home.final_height, segments)
         self._out.mark(Stage.MADE, held.digest, len(data))
         self._out.put(StreamBatch(held.digest, data, is_new=True))
         self._hold(held)
         self._own_open.add(held.digest)
+        return True
 
     def _is_too_early(self) -> bool:
         wanted_ms = self._family.batch_wanted_ms

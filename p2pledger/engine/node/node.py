@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -65,7 +66,7 @@ from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.votes import Certificate
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import PeerFault, SignerFailed
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -147,6 +148,8 @@ class Node:
         self._build_asked_ms = 0
         self._build_timer_ms: int | None = None
         self._has_work = False
+        self.has_signer_returned = False
+        """The shell sets this when an external signer answers again. The next ``tick`` resumes signing."""
         self._engine_inputs: deque[consensus.Input] = deque()
         self._engine_timer_ms: int | None = None
         for data in recovery.blocks:
@@ -347,6 +350,11 @@ class Node:
     def tick(self, now_ms: int) -> list[NodeEffect]:
         """The time of ``next_timer_ms`` has come, or some other."""
         self._begin(now_ms)
+        if self.has_signer_returned:
+            self.has_signer_returned = False
+            if isinstance(self._family, Voting):
+                self._family.signer_returned()
+            self.tell_engine(consensus.WorkChanged(self._has_work))
         if self._engine_timer_ms is not None and now_ms >= self._engine_timer_ms:
             self._engine_timer_ms = None
             self.tell_engine(consensus.TimerFired())
@@ -737,9 +745,9 @@ class Node:
         if self.takes_submissions:
             is_free = self._has_seat and Gate.FREE_VALIDATOR_REPORTS.applies(self.final_block.header.protocol_version)
             fee = 0 if is_free else self.parameters.least_fee
-            report = self._reports.report(evidence.first, evidence.second, self.final_height, fee)
-            if report is not None:
-                self._intake.hand_in(report)
+            with suppress(SignerFailed):  # The other validators report it too.
+                if report := self._reports.report(evidence.first, evidence.second, self.final_height, fee):
+                    self._intake.hand_in(report)
         self.out.put(evidence)
 
     # --- unfinished work ------------------------------------------------------------------------------------------

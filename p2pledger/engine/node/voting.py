@@ -111,6 +111,10 @@ class Voting(Family):
         else:
             self.engine.release_votes()
 
+    def signer_returned(self) -> None:
+        if not self._withholds:
+            self.engine.release_votes()
+
     # --- for peers ------------------------------------------------------------------------------------------------
 
     def newest_certificates(self) -> tuple[Certificate, ...]:

@@ -52,6 +52,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord, must_be_durable
 from p2pledger.primitives.chain.validators import Validators, faulty_of
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
+from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
@@ -594,6 +595,9 @@ class Simplex(Engine):
         self._tree.add(built.block)
         self._store(built.block)
         vote = self._sign(held, VoteKind.NOTARISE, self._view, built.block.id)
+        if vote is None:
+            held.build_asked = asked  # No other block is asked for in this view: the signer may have signed this one.
+            return
         held.proposal = Proposal(built.block, vote)
         held.verdict = True
         self._out.append(Broadcast(held.proposal))
@@ -770,10 +774,11 @@ class Simplex(Engine):
             held = self._rounds.get(view)
             if self._signer is None or held is None or VoteKind.NULLIFY in held.certificates:
                 continue
-            if VoteKind.FINALISE not in held.own and VoteKind.NULLIFY not in held.own:
+            if VoteKind.FINALISE not in held.own and VoteKind.NULLIFY not in held.own and not held.nullify_asked:
                 block = held.certificates[VoteKind.NOTARISE].block
-                self._cast(self._sign(held, VoteKind.FINALISE, view, block))
-                self._count(view, VoteKind.FINALISE, block)
+                if vote := self._sign(held, VoteKind.FINALISE, view, block):
+                    self._cast(vote)
+                    self._count(view, VoteKind.FINALISE, block)
         return True
 
     def _nullify(self) -> None:
@@ -781,9 +786,10 @@ class Simplex(Engine):
         held = self._rounds.at(self._view)
         if VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own:
             return
-        vote = self._sign(held, VoteKind.NULLIFY, self._view, ZERO_HASH)
-        self._out.append(Broadcast(vote))
-        self._count(vote.view, VoteKind.NULLIFY, ZERO_HASH)
+        held.nullify_asked = True
+        if vote := self._sign(held, VoteKind.NULLIFY, self._view, ZERO_HASH):
+            self._out.append(Broadcast(vote))
+            self._count(vote.view, VoteKind.NULLIFY, ZERO_HASH)
 
     def _propose(self) -> bool:
         """[P1] Asks the node for a block, if this validator leads the view and there is something to do.
@@ -836,8 +842,9 @@ class Simplex(Engine):
         if held.verdict is None:
             return False
         self._store(block)
-        self._cast(self._sign(held, VoteKind.NOTARISE, self._view, block.id))
-        self._count(self._view, VoteKind.NOTARISE, block.id)
+        if vote := self._sign(held, VoteKind.NOTARISE, self._view, block.id):
+            self._cast(vote)
+            self._count(self._view, VoteKind.NOTARISE, block.id)
         return True
 
     def _cast(self, vote: Vote) -> None:
@@ -1053,14 +1060,22 @@ class Simplex(Engine):
     def _store(self, block: Block) -> None:
         self._records.extend(self._tree.record_of(block))
 
-    def _sign(self, held: Round, kind: VoteKind, view: int, block: bytes) -> Vote:
-        """An own vote, on its way to the disk and counted. The three promises of this file are kept here."""
+    def _sign(self, held: Round, kind: VoteKind, view: int, block: bytes) -> Vote | None:
+        """An own vote, on its way to the disk and counted. The three promises of this file are kept here.
+
+        None if an external signer fails. The engine then observes until ``release_votes``.
+        """
         assert self._keypair is not None
-        assert self._signer is not None
+        if self._signer is None:
+            return None
         assert kind not in held.own, "a second vote of this kind in this view"
         assert kind is not VoteKind.FINALISE or VoteKind.NULLIFY not in held.own, "finalise after nullify"
         assert kind is not VoteKind.NULLIFY or VoteKind.FINALISE not in held.own, "nullify after finalise"
-        vote = Vote.make(self._network_id, self._epoch, view, kind, block, self._signer, self._keypair)
+        try:
+            vote = Vote.make(self._network_id, self._epoch, view, kind, block, self._signer, self._keypair)
+        except SignerFailed:
+            self._signer = None
+            return None
         held.own[kind] = vote
         self._records.append(VoteRecord(vote.epoch, view, int(kind), block, vote.encode()))
         self._out.extend(held.tally.add(self._own_key, vote, checked=True))

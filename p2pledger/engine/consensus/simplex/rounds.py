@@ -42,6 +42,8 @@ class Round:
     """The parent on which the node is building."""
     build_declined_ms: int | None = None
     """When the node last said that there was nothing to build."""
+    nullify_asked: bool = False
+    """Whether the key was asked for a nullify vote. An external signer may have signed one and failed to deliver it."""
 
 
 class Rounds:

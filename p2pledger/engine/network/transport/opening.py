@@ -8,13 +8,14 @@ from __future__ import annotations
 import os
 import socket
 import ssl
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 import trio
 
-from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.certificates import DELEGATION_PROTOCOL, NodeCertificate
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
 from p2pledger.engine.network.handshake import Admission, Handshake, LocalEnd, Refused
 from p2pledger.engine.network.transport.liveness import keep_alive
@@ -83,12 +84,15 @@ async def open_session(
             await stream.do_handshake()
             peer_certificate = stream.peer_certificate
             assert peer_certificate, "TLS let somebody in without a certificate"
+            may_delegate = stream.protocol == DELEGATION_PROTOCOL
             handshake = Handshake(
                 local,
                 certificate=certificate.der,
                 peer_certificate=peer_certificate,
                 admit=admit,
                 expected_key=expected_key,
+                unix_ms=int(time.time() * 1_000) if may_delegate else None,
+                session_key=local.keypair.session_key() if may_delegate else None,
             )
             reader = FrameReader(HANDSHAKE_LIMIT_BYTES)
             if greets_second is None:

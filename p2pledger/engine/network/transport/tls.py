@@ -100,6 +100,11 @@ class TlsStream:
         """DER; None if the other end has shown none."""
         return self._object.getpeercert(binary_form=True)
 
+    @property
+    def protocol(self) -> str | None:
+        """The application protocol that both ends have offered by ALPN."""
+        return self._object.selected_alpn_protocol()
+
     async def do_handshake(self) -> None:
         while True:
             is_done = True
