@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
     from p2pledger.engine.rpc.staleness import StaleAnswer, allow_stale
     from p2pledger.engine.signers.external import ExternalSigner
+    from p2pledger.engine.signers.hardware import Pkcs11Token
     from p2pledger.market.proofs.record_proof import check_record
     from p2pledger.primitives.chain.genesis import Genesis
     from p2pledger.primitives.chain.transactions import (
@@ -98,6 +99,7 @@ __all__ = [
     "P2PLedgerError",
     "PartlyDone",
     "PeerFault",
+    "Pkcs11Token",
     "PostedDraft",
     "ProgramFailed",
     "Reason",
@@ -140,6 +142,7 @@ _HOMES = {
     "KeyFile": "p2pledger.client.access.keyfiles",
     "SignerFailed": "p2pledger.primitives.errors",
     "ExternalSigner": "p2pledger.engine.signers.external",
+    "Pkcs11Token": "p2pledger.engine.signers.hardware",
     "PartlyDone": "p2pledger.client.api.bulk",
     "PostedDraft": "p2pledger.client.api.posted",
     "Event": "p2pledger.client.api.events",

@@ -35,7 +35,9 @@ from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
 from p2pledger.engine.server.store_copies import copy_chain
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA
+from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import for_new_key
+from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
 from p2pledger.engine.storage.copies import anchor_of, checked_height, copy_database, hand_over
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import remove_durably, sync_directory
@@ -122,6 +124,7 @@ def restore(
     listen: str = "",
     member_key: Path | None = None,
     encrypt: bool = False,
+    token: Pkcs11Token | None = None,
 ) -> tuple[Institution, int]:
     """An institution in a new directory, with a new node key; and the height that it has.
 
@@ -145,7 +148,7 @@ def restore(
         institution.member_key_file.parent.mkdir(mode=0o700)
         if member_key is not None:
             institution.take_member_key(member_key)
-        return rekey(institution, encrypt=encrypt), height
+        return rekey(institution, encrypt=encrypt, token=token), height
 
 
 def _unpack(path: Path, directory: Path) -> None:
@@ -172,16 +175,22 @@ def _unpack(path: Path, directory: Path) -> None:
             sync_directory(directory / parent)
 
 
-def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
+def rekey(
+    institution: Institution, *, encrypt: bool = False, token: Pkcs11Token | None = None, key: Keypair | None = None
+) -> Institution:
     """Gives a stopped node a new key, and keeps its blocks. The old key and vote log move to ``retired-*/``.
 
-    If it is interrupted, the node cannot vote with the old key, and calling it again finishes the work.
+    The new key is encrypted, generated in a ``token``, or an unused external ``key``; by default it is protected like
+    the old one. If it is interrupted, the node cannot vote with the old key, and calling it again finishes the work.
     """
     folder, network_id = institution.folder, load_genesis(institution.directory).network_id
-    keypair, old_key = Keypair.from_seed(os.urandom(32)), institution.card.node_key
+    old_key = institution.card.node_key
     with institution.stopped():
-        with suppress(FileNotFoundError):  # A protected key is never followed by a plain one.
-            encrypt |= PROTECTED_SCHEMA.encode() in (folder / KEY_FILE).read_bytes()
+        if key is not None:
+            _require_unused(institution, key)
+        elif not encrypt and token is None:
+            encrypt, token = _protection_of(folder)
+        keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
         passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
         with suppress(DamagedStore, UnknownFormat):  # hand_over reports a chain.db that it cannot use.
@@ -193,14 +202,45 @@ def rekey(institution: Institution, *, encrypt: bool = False) -> Institution:
             sync_directory(retired)
             sync_directory(folder)
         remove_durably(folder / NEVER_VOTED_FILE)
+        remove_durably(folder / SESSION_KEY_FILE)
         contacts.by_key.pop(bytes.fromhex(old_key), None)
         contacts.save(folder)
         hand_over(folder, network_id, keypair.public_key)
         institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
         institution.save_card()
-        if encrypt:
+        if encrypt or keypair.is_external:
             KeyFile(folder.name, keypair).save(folder / KEY_FILE, passphrase)
         else:
             write_keypair(folder, keypair)
         mark_original(folder)
     return institution
+
+
+def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:
+    """Return whether the node's key is encrypted, and its token. After an interruption it is the last one retired."""
+    retired = sorted(folder.glob(f"retired-*/{KEY_FILE}"), key=lambda path: path.parent.stat().st_mtime_ns)
+    paths = [*retired, *folder.glob(KEY_FILE)]
+    data = paths[-1].read_bytes() if paths else b""  # A damaged file is a reason for a new key, so it is not parsed.
+    if b'"signer":' not in data and b'"pkcs11":' not in data:
+        return PROTECTED_SCHEMA.encode() in data, None
+    if isinstance(old := KeyFile.load(paths[-1]).keypair, Pkcs11Key):
+        return False, old.token
+    raise InvalidInput(
+        "the node key is held by an external signer, which cannot be asked for a new one",
+        hint="Make a new key there and give its file with --node-key. Or leave the signer: --module and --token "
+        "generate the key in a hardware module, and --encrypt writes it to an encrypted file",
+        code="external_key",
+    )
+
+
+def _require_unused(institution: Institution, key: Keypair) -> None:
+    """A key that has voted must not get an empty vote log. Only the keys that this directory knows are recognised."""
+    if not key.is_external:
+        raise InvalidInput("the new node key is not held by an external signer", code="usage")
+    card, public_key = institution.card, key.public_key.hex()
+    known = {card.node_key, card.member_key, *(one.key.hex() for one in institution.contacts())}
+    known |= {seat.key.hex() for seat in load_genesis(institution.directory).validator_set.members}
+    if public_key in known or any(institution.folder.glob(f"retired-{public_key[:8]}-*")):
+        why, hint = "with a new vote log it could contradict its own votes", "Make a new key in the signer"
+        raise InvalidInput("this key is or was in use", why=why, hint=hint, code="key_in_use")
+    key.unlock()

@@ -12,12 +12,21 @@ from p2pledger.cli.output import command, emit, say
 
 if TYPE_CHECKING:
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.signers.hardware import Pkcs11Token
 
 app = typer.Typer(help="Create, encrypt and inspect key files.", no_args_is_help=True)
 
 KeyArgument = Annotated[Path, typer.Argument(help="A member's key file, or the node.key of a node.")]
 NewKeyArgument = Annotated[Path, typer.Argument(help="The key file to create, or with --name a folder for it.")]
 NameOption = Annotated[str, typer.Option("--name", help="The key's name; by default the file's.")]
+ModuleOption = Annotated[
+    str, typer.Option("--module", metavar="FILE", help="The PKCS#11 library of a hardware security module.")
+]
+TokenOption = Annotated[
+    str, typer.Option("--token", metavar="LABEL", help="The token in that module; new keys are generated there.")
+]
+LabelOption = Annotated[str, typer.Option("--label", help="The key's label in the token; by default its name.")]
+TimeoutOption = Annotated[float, typer.Option("--timeout", help="Seconds to wait for a signature.")]
 
 
 @app.command()
@@ -28,10 +37,14 @@ def new(
     seed: Annotated[int | None, typer.Option("--seed", help="Derive a DEV KEY, which anybody can compute.")] = None,
     as_json: JsonOption = False,
     encrypted: Annotated[bool, typer.Option("--encrypt", help="Encrypt the key with a passphrase.")] = False,
+    module: ModuleOption = "",
+    token: TokenOption = "",
+    label: LabelOption = "",
 ) -> None:
     """Create a key file, readable by its owner only.
 
     A key is not an account. The command prints how to open one for it.
+    A token's PIN comes from P2PLEDGER_PIN_FILE, else P2PLEDGER_PIN, else the terminal.
 
     \b
     Examples: p2pledger keys new alice.json
@@ -41,10 +54,16 @@ def new(
 
     from p2pledger.client.access.keyfiles import KeyFile, development_keypair
     from p2pledger.engine.signers.passphrases import for_new_key
+    from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.keys import Keypair
 
     path, owner = _destination(path, name)
-    if seed is None:
+    keypair: Keypair
+    if place := token_of(module, token, {"--encrypt": encrypted, "--seed": seed is not None}):
+        keypair = place.generate(label or owner)
+    elif label:
+        raise InvalidInput("--label needs --module and --token", code="usage")
+    elif seed is None:
         keypair = Keypair.from_seed(os.urandom(32))
     else:
         keypair = development_keypair(seed, "member", owner)
@@ -104,12 +123,12 @@ def external(
     path: NewKeyArgument,
     program: Annotated[list[str], typer.Argument(metavar="COMMAND", help="The signer and its arguments, after --.")],
     name: NameOption = "",
-    timeout: Annotated[float, typer.Option("--timeout", help="Seconds to wait for a signature.")] = 30.0,
+    timeout: TimeoutOption = 30.0,
     as_json: JsonOption = False,
 ) -> None:
     """Create a key file for an external signer.
 
-    The file has no secret: another program signs, such as the driver of a hardware module.
+    The file has no secret: another program signs, such as the client of a signing service.
 
     \b
     Example: p2pledger keys external alice.json -- python -m p2pledger.engine.signers.example secret.json
@@ -125,14 +144,38 @@ def external(
 
 @app.command()
 @command
+def pkcs11(
+    path: NewKeyArgument,
+    module: ModuleOption,
+    token: Annotated[str, typer.Option("--token", metavar="LABEL", help="The token that holds the key.")],
+    label: LabelOption = "",
+    name: NameOption = "",
+    timeout: TimeoutOption = 30.0,
+    as_json: JsonOption = False,
+) -> None:
+    """Create a key file for a key that a hardware module already holds. 'keys new' generates one there."""
+    from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.signers.hardware import Pkcs11Token
+
+    path, owner = _destination(path, name)
+    key = KeyFile(owner, Pkcs11Token(module, token).key(label or owner, timeout_s=timeout))
+    key.save(path)
+    _show(key, path, as_json)
+
+
+@app.command()
+@command
 def check(path: KeyArgument, as_json: JsonOption = False) -> None:
-    """Test a passphrase or an external signer with a signature."""
+    """Test a passphrase, a PIN or an external signer with a signature. A PIN that was rejected is tried once more."""
     import os
 
     from p2pledger.client.access.keyfiles import KeyFile
+    from p2pledger.engine.signers.hardware import Pkcs11Key
     from p2pledger.primitives.hashing import KEY_CHECK_TAG
 
     key = KeyFile.load(path)
+    if isinstance(key.keypair, Pkcs11Key):
+        key.keypair.rejections.clear()
     key.keypair.sign(KEY_CHECK_TAG + os.urandom(32))
     _show(key, path, as_json)
     say("the key signs")
@@ -150,13 +193,30 @@ def show(
     _show(KeyFile.load(path), path, as_json)
 
 
+def token_of(module: str, token: str, excluded: dict[str, object]) -> Pkcs11Token | None:
+    """Return the token that the options name, if any. ``excluded`` are the options that contradict one."""
+    from p2pledger.primitives.errors import InvalidInput
+
+    if not module and not token:
+        return None
+    from p2pledger.engine.signers.hardware import Pkcs11Token
+
+    if not module or not token:
+        raise InvalidInput("--module and --token must be given together", code="usage")
+    if given := [option for option, value in excluded.items() if value]:
+        raise InvalidInput(f"{given[0]} does not apply to a key that is generated in a token", code="usage")
+    return Pkcs11Token(module, token)
+
+
 def _destination(path: Path, name: str) -> tuple[Path, str]:
     """Return the file and the name of a new key."""
-    from p2pledger.client.access.keyfiles import key_path
+    from p2pledger.client.access.keyfiles import key_path, require_no_key
     from p2pledger.primitives.names import account_named
 
     account_named(name or path.stem)  # Refuses an invalid text before anything is written.
-    return key_path(path, name) if name and path.is_dir() else path, name or path.stem
+    file = key_path(path, name) if name and path.is_dir() else path
+    require_no_key(file)  # Before a key is generated in a token.
+    return file, name or path.stem
 
 
 def _show_new(key: KeyFile, path: Path, as_json: bool) -> None:
@@ -176,13 +236,18 @@ def _protection(key: KeyFile) -> str:
 
 
 def _show(key: KeyFile, path: Path, as_json: bool) -> None:
+    from p2pledger.engine.signers.hardware import Pkcs11Key
     from p2pledger.primitives.names import account_named
 
-    name, public_key = key.name, key.keypair.public_key.hex()
+    name, public_key, place = key.name, key.keypair.public_key.hex(), {}
+    if isinstance(key.keypair, Pkcs11Key):
+        place = {"module": key.keypair.location, "token": key.keypair.token.label, "label": key.keypair.label}
     if as_json:
         account = account_named(name).hex()  # A released field. The account exists only for a member of this name.
         told = {"name": name, "public_key": public_key, "account": account, "path": str(path)}
-        emit("p2pledger.keys/1", {**told, "protection": _protection(key)})
+        emit("p2pledger.keys/1", {**told, "protection": _protection(key), **place})
     else:
         print(f"name        {name}\npublic key  {public_key}\nfile        {path}")
         print(f"protection  {_protection(key)}")
+        for field, value in place.items():
+            print(f"{field:<12}{value}")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2pledger.cli.operating.genesis import write_new
+from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
 from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
 from p2pledger.cli.output import command, emit, listing, say
 from p2pledger.cli.shared.risks import warn
@@ -60,6 +61,8 @@ def init(
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    module: ModuleOption = "",
+    token: TokenOption = "",
 ) -> None:
     """Create an institution's keys and its public card. The card describes the institution to the other members.
 
@@ -71,12 +74,20 @@ def init(
     from p2pledger.client.access.institution import Institution
 
     card = Card(name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ()))
+    place = token_of(module, token, {"--encrypt": encrypt})
     made = Institution.make(
-        directory, card, listen=listen, member_key=member_key, encrypt=encrypt, metrics=metrics, index=index
+        directory,
+        card,
+        listen=listen,
+        member_key=member_key,
+        encrypt=encrypt,
+        token=place,
+        metrics=metrics,
+        index=index,
     )
     _warn_without_node(card, {"--address": address, "--listen": listen, "--metrics": metrics, "--index": index})
-    if encrypt and member_key and not card.has_node:
-        warn("--encrypt has no effect: no key is new, and --member-key is copied as it is")
+    if (encrypt or place) and member_key and not card.has_node:
+        warn(f"{'--token' if place else '--encrypt'} has no effect: no key is new, and --member-key is copied as it is")
     _show("init", made, as_json, card=str(directory / CARD_FILE))
     say("next: to found a network, send the card to whoever drafts the genesis; to join one, 'p2pledger node join'")
 
@@ -305,6 +316,8 @@ def restore(
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    module: ModuleOption = "",
+    token: TokenOption = "",
 ) -> None:
     """Restore a backup into a new directory. The node gets a new key, which has to be voted in.
 
@@ -313,8 +326,9 @@ def restore(
     """
     from p2pledger.cluster import backups
 
+    place = token_of(module, token, {"--encrypt": encrypt})
     institution, height = backups.restore(
-        file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt
+        file, directory, address=address, listen=listen, member_key=member_key, encrypt=encrypt, token=place
     )
     if institution.card.is_member and member_key is None:
         say(
@@ -331,9 +345,19 @@ def rekey(
     encrypt: EncryptOption = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
+    module: ModuleOption = "",
+    token: TokenOption = "",
+    node_key: Annotated[
+        Path | None,
+        typer.Option("--node-key", metavar="FILE", help="The key file of an external signer's key that never voted."),
+    ] = None,
 ) -> None:
-    """Give a stopped node a new key. The key has to be voted in. The node keeps its blocks."""
+    """Give a stopped node a new key. The key has to be voted in. The node keeps its blocks.
+
+    By default the new key is protected like the old one: encrypted, or generated in the same token.
+    """
     from p2pledger.client.access.institution import Institution
+    from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.cluster import backups
     from p2pledger.primitives.errors import InvalidInput
 
@@ -346,7 +370,11 @@ def rekey(
             hint="If you are sure, add --yes",
             code="usage",
         )
-    _tell_new_key("rekey", backups.rekey(institution, encrypt=encrypt), as_json)
+    place = token_of(module, token, {"--encrypt": encrypt, "--node-key": node_key})
+    if encrypt and node_key:
+        raise InvalidInput("--encrypt does not apply to the key of an external signer", code="usage")
+    key = KeyFile.load(node_key).keypair if node_key else None
+    _tell_new_key("rekey", backups.rekey(institution, encrypt=encrypt, token=place, key=key), as_json)
 
 
 @app.command()
@@ -429,9 +457,15 @@ def _warn_without_node(card: Card, options: Mapping[str, object]) -> None:
 
 def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: object) -> None:
     from p2pledger.cluster.admitting import write_admission
+    from p2pledger.engine.directory.config import KEY_FILE, load_keypair
+    from p2pledger.engine.signers.external import ExternalSigner
 
     proposal, engine = write_admission(institution, is_new_key=True), institution.network().genesis.engine
     _show(what, institution, as_json, **more, proposal=proposal and str(proposal))
+    if isinstance(key := load_keypair(institution.folder), ExternalSigner):
+        say(f"the new key is held by an external signer: {key.location}")
+    else:
+        say(f"the new key is in the file {institution.folder / KEY_FILE}, and not in a signer or hardware module")
     if institution.card.is_validator and engine == "poa":
         say("warning: the validators of a poa network never change, so the new key can only follow")
     elif institution.card.is_validator and engine in ("pos", "dpos"):

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.cards import ANY_HOST, Card, cards_in, read_toml
@@ -48,6 +48,9 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 
+if TYPE_CHECKING:
+    from p2pledger.engine.signers.hardware import Pkcs11Token
+
 __all__ = ["NETWORK_JSON", "Institution", "filling", "stop_hint", "stored_nodes"]
 
 NETWORK_JSON: Final = "network.json"
@@ -68,12 +71,14 @@ class Institution:
         listen: str = "",
         member_key: Path | None = None,
         encrypt: bool = False,
+        token: Pkcs11Token | None = None,
         **settings: Any,
     ) -> Institution:
         """Makes the keys that ``card`` lacks, and the directory, which must be new or empty.
 
         ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
         ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
+        ``token``: the new keys are generated in this hardware module.
         """
         node = Keypair.from_seed(os.urandom(32))
         member = KeyFile.load(member_key) if member_key else KeyFile(card.name, Keypair.from_seed(os.urandom(32)))
@@ -87,10 +92,17 @@ class Institution:
         ).check()
         if card.registers and not card.is_member:
             raise InvalidInput(f"{card.name} has no role, so it is no member and keeps no register", code="usage")
-        made, folder = cls(directory, card), node_directory(directory, card.name)
+        folder = node_directory(directory, card.name)
         config = ServerConfig(folder, card.name, *host_and_port(listen or card.address or _LISTEN), **settings)
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
         with filling(directory):
+            if token is not None and card.is_member and not member_key:
+                member = KeyFile(card.name, token.generate_for(card.name, "member"))
+                card = replace(card, member_key=member.keypair.public_key.hex())
+            if token is not None and card.has_node:
+                node = token.generate_for(card.name, "node")
+                card = replace(card, node_key=node.public_key.hex())
+            made = cls(directory, card)
             made.member_key_file.parent.mkdir(mode=0o700)
             if member_key:
                 made.take_member_key(member_key)
@@ -99,8 +111,10 @@ class Institution:
             if card.has_node:
                 folder.mkdir(mode=0o700, parents=True)
                 sync_directory(folder.parent)
-                if encrypt:
-                    KeyFile(card.name, node).save(folder / KEY_FILE, for_new_key(folder / KEY_FILE))
+                if encrypt or node.is_external:
+                    KeyFile(card.name, node).save(
+                        folder / KEY_FILE, for_new_key(folder / KEY_FILE) if encrypt else None
+                    )
                 else:
                     write_keypair(folder, node)
                 write_durably(folder / NEVER_VOTED_FILE, b"")

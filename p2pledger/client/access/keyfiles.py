@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Callable
 from dataclasses import field
@@ -20,7 +21,7 @@ from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import json_of, text_value
 
-__all__ = ["KeyFile", "development_keypair", "key_path", "load_keys"]
+__all__ = ["KeyFile", "development_keypair", "key_path", "load_keys", "require_no_key"]
 
 _KEY_SCHEMA: Final = "p2pledger.key/1"
 _MAX_STEM_BYTES: Final = 200
@@ -28,7 +29,7 @@ _MAX_STEM_BYTES: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class KeyFile:
-    """A key on disk, readable by its owner only: plain, encrypted, or the command of an external signer."""
+    """A key on disk, readable by its owner only: plain, encrypted, or held by an external signer or a token."""
 
     name: str
     keypair: Keypair = field(repr=False)
@@ -64,9 +65,7 @@ class KeyFile:
             target = path if fresh else path.resolve()
             write_durably(target, f"{json.dumps(values, indent=2)}\n".encode(), mode=0o600, fresh=fresh)
         except FileExistsError:
-            raise InvalidInput(
-                f"the key file {path} exists", hint="Keys are never overwritten: choose another name", code="key_exists"
-            ) from None
+            raise _exists(path) from None
         except OSError as error:
             raise InvalidInput(
                 f"the key file {path} cannot be written", why=error.strerror or str(error), code="key_not_written"
@@ -105,6 +104,17 @@ class KeyFile:
         if keypair.public_key != public_key:
             raise BadConfiguration("the public key does not belong to the secret one", where=str(path))
         return cls(name, keypair)
+
+
+def require_no_key(path: Path) -> None:
+    """Raise InvalidInput ``key_exists`` if the file exists."""
+    if os.path.lexists(path):
+        raise _exists(path)
+
+
+def _exists(path: Path) -> InvalidInput:
+    hint = "Keys are never overwritten: choose another name"
+    return InvalidInput(f"the key file {path} exists", hint=hint, code="key_exists")
 
 
 def key_path(folder: Path, name: str) -> Path:

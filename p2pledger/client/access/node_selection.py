@@ -37,7 +37,7 @@ async def health_of(own_node: Questions) -> Health:
     [text] = await own_node.query("health")
     told = parse_json(str(text))
     told["unheard"] = tuple(told["unheard"])
-    return Health(*(told[item.name] for item in fields(Health)))
+    return Health(**{item.name: told[item.name] for item in fields(Health) if item.name in told})
 
 
 def other_places(institution: Institution) -> list[tuple[str, Place]]:

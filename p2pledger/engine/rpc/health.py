@@ -5,7 +5,7 @@ following     the node has caught up, and is not meant to vote
 waiting       the network has not admitted the node, or has not made it a validator
 connecting    the node reaches too few validators: they are not connected, or have not answered for 15 s
 catching_up   other nodes have final blocks that this node lacks
-observing     the node is a validator, but does not vote: its vote log is lost, or it needs a restart
+observing     the node is a validator, but does not vote: its signer is away, its vote log lost, or it needs a restart
 stalled       work is pending, and no block has become final for 30 s or more (by default 32 s, chain engines 240 s)
 damaged       the node works, but an old block or a snapshot on its disk is damaged
 """
@@ -17,6 +17,7 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 
 HEALTHY: Final = ("voting", "following")
+SIGNER_AWAY: Final = "its signer is away"
 STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
 
 
@@ -33,6 +34,8 @@ class Health:
     validators: int
     unheard: tuple[str, ...]
     takes_submissions: bool
+    signer: str = ""
+    """``available`` or ``away`` if the node key is held by an external signer."""
 
     @property
     def is_healthy(self) -> bool:

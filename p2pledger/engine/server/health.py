@@ -11,7 +11,7 @@ import trio
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.peer import Peer
-from p2pledger.engine.rpc.health import HEALTHY, STATES, Health
+from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health
 from p2pledger.engine.server.heartbeat import Heartbeat, Silence
 from p2pledger.engine.server.readiness import AGREEING, hears_enough
 
@@ -73,6 +73,10 @@ class Monitor:
         state, sentence = self._judge(heard, unheard, network_height, silence)
         if state in HEALTHY and (damage := self._damage()):
             state, sentence = "damaged", f"{damage[0]}{f' (and {len(damage) - 1} more)' if len(damage) > 1 else ''}"
+        signer = "" if not node.keypair.is_external else "away" if node.keypair.trouble else "available"
+        if node.keypair.trouble:
+            away = f"{SIGNER_AWAY} ({node.keypair.trouble})"
+            state, sentence = ("observing", away) if state == "voting" else (state, f"{sentence}; {away}")
         return Health(
             state,
             sentence,
@@ -83,6 +87,7 @@ class Monitor:
             validators=len(node.validators),
             unheard=unheard,
             takes_submissions=node.takes_submissions,
+            signer=signer,
         )
 
     def _judge(

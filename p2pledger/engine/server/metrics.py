@@ -82,6 +82,8 @@ def exposition(sample: Sample) -> str:
     add("healthy", _HEALTHY_HELP, int(health.is_healthy))
     add("safety_stop", _STOP_HELP, 0)
     add("state", "1 for the node's current state.", {_labels(state=one): int(one == health.state) for one in STATES})
+    if health.signer:
+        add("signer_available", "1 while its external signer answers in time.", int(health.signer == "available"))
     add("final_height", "Height of its newest final block.", health.height)
     add("network_height", "Final height that the other validators claim.", health.network_height)
     add(

@@ -30,7 +30,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.validators import faulty_of
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 
 __all__ = ["Exchange", "root_after", "with_contacts"]
 
@@ -75,12 +75,21 @@ class Exchange:
         self._saved = dict(self.contacts.by_key)
         self._differing: set[bytes] = set()
         self._own: tuple[Value, ...] = ()
+        self._unsigned: Contact | None = None
         if config.address and not config.read_only:
             before = self.contacts.by_key.get(self._key)
             time_ms = max(now_ms, before.time_ms + 1 if before else 0)
-            own = Contact(self._key, config.name, *host_and_port(config.address), config.region, time_ms)
-            own = self.contacts.by_key[self._key] = own.signed(peer.node.keypair, self._network_id)
-            self._own = (own.values(),)
+            self._unsigned = Contact(self._key, config.name, *host_and_port(config.address), config.region, time_ms)
+            self._sign_own_contact()
+
+    def _sign_own_contact(self) -> bool:
+        """Return whether it was signed now. While an external signer is away, the earlier contact stands."""
+        if self._unsigned is not None:
+            with suppress(SignerFailed):
+                own = self.contacts.by_key[self._key] = self._unsigned.signed(self._peer.node.keypair, self._network_id)
+                self._own, self._unsigned = (own.values(),), None
+                return True
+        return False
 
     def is_introduced(self, key: bytes) -> bool:
         """Whether this is a contact that the node's state is too old to verify."""
@@ -120,6 +129,8 @@ class Exchange:
             if is_current and epoch != peer.node.validators.epoch:
                 epoch = peer.node.validators.epoch
                 self._forget_leavers()
+            if self._sign_own_contact():
+                asked.clear()
             await self._save()
             known = {key: (one.host, one.port) for key, one in self.contacts.by_key.items()}
             known |= self._config.peer_addresses

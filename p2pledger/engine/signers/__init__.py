@@ -1,5 +1,5 @@
-"""Keys whose secret is not stored in plain text: encrypted keys and external signers (docs/integrating/keys.md).
+"""Keys whose secret is not stored in plain text: encrypted keys, external signers and hardware modules.
 
-Both are a ``Keypair``, and know their public key at once. They ask for a passphrase or start their program only when
-the key is used.
+Each is a ``Keypair``, and knows its public key at once. It asks for a passphrase or starts its program only when the
+key is used (docs/integrating/keys.md).
 """

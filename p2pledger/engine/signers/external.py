@@ -20,10 +20,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.engine.signers.passphrases import VARIABLE
+from p2pledger.engine.signers import session_keys
+from p2pledger.engine.signers.passphrases import PIN_VARIABLE, VARIABLE
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
-from p2pledger.primitives.keys import Keypair, verify
+from p2pledger.primitives.keys import Delegation, Keypair, verify
 from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -32,8 +33,8 @@ __all__ = ["ExternalSigner"]
 _VERSION: Final = 1
 _MOST_ANSWER_BYTES: Final = 4_096
 _MOST_TIMEOUT_S: Final = 3_600
-_HELLO_TIMEOUT_S: Final = 4.0
-"""A node gives a handshake 5 s. A signer that needs longer is named, and not the node."""
+PROMPT_TIMEOUT_S: Final = 4.0
+"""For signatures that no person approves. A node gives a handshake 5 s. A slower signer is named, and not the node."""
 _GRACE_S: Final = 1.0
 
 
@@ -55,6 +56,9 @@ class ExternalSigner(Keypair):
         if not 0 < timeout_s <= _MOST_TIMEOUT_S:
             raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
         self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
+        self.sign_timeout_s = float(_MOST_TIMEOUT_S)
+        """A further limit on signatures, which does not apply to the start of the program."""
+        self.session_key_file: Path | None = None
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
         super().__init__(public_key or self._start(), b"")
@@ -67,7 +71,19 @@ class ExternalSigner(Keypair):
     def seed(self) -> bytes:
         raise InvalidInput("an external signer does not reveal its secret key", code="no_secret")
 
+    @property
+    def location(self) -> str:
+        """Where the key is, for messages."""
+        return shlex.join(self.command)
+
+    def session_key(self) -> tuple[Keypair, Delegation] | None:
+        return None if self.session_key_file is None else session_keys.load(self.session_key_file, self.public_key)
+
     def unlock(self) -> None:
+        if self.session_key() is None:  # Otherwise handshakes do not need the program.
+            self._require_program()
+
+    def _require_program(self) -> None:
         with self._lock:
             if self._process is None or self._process.poll() is not None:
                 key = self._start()
@@ -89,9 +105,9 @@ class ExternalSigner(Keypair):
                 self._end()
 
     def _sign(self, message: bytes, **more: str) -> bytes:
-        timeout_s = min(self.timeout_s, _HELLO_TIMEOUT_S) if message.startswith(HELLO_TAG) else self.timeout_s
+        timeout_s = min(self.timeout_s, PROMPT_TIMEOUT_S if message.startswith(HELLO_TAG) else self.sign_timeout_s)
         with self._lock:
-            self.unlock()
+            self._require_program()
             signature = self._ask({"request": "sign", "message": message.hex(), **more}, "signature", 64, timeout_s)
             if not verify(self.public_key, signature, message):
                 why = "it is not an Ed25519 signature of this key over the message"
@@ -99,9 +115,12 @@ class ExternalSigner(Keypair):
             return signature
 
     def _start(self) -> bytes:
-        """Returns the public key that the program has."""
+        """Start the program, and return its public key."""
+        return self._launch()
+
+    def _launch(self, **greeting: object) -> bytes:
         self.close()
-        environment = {name: value for name, value in os.environ.items() if name != VARIABLE}
+        environment = {name: value for name, value in os.environ.items() if name not in (VARIABLE, PIN_VARIABLE)}
         try:
             self._process = subprocess.Popen(
                 self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=self.directory, env=environment
@@ -110,7 +129,7 @@ class ExternalSigner(Keypair):
             raise self._fault("signer_not_started", "cannot be started", str(error)) from None
         self._end = weakref.finalize(self, _end, self._process)
         try:
-            return self._ask({"request": "public_key"}, "public_key", 32, self.timeout_s)
+            return self._ask({"request": "public_key", **greeting}, "public_key", 32, self.timeout_s)
         except SignerFailed:
             self.close()
             raise
@@ -124,8 +143,7 @@ class ExternalSigner(Keypair):
         with suppress(ValueError, TypeError, KeyError):
             answer = parse_json(line)
             if "refused" in answer:
-                where, why = shlex.join(self.command), visible(str(answer["refused"]))
-                raise SignerFailed("the signer refused", where=where, why=why, code="signer_refused")
+                raise self._refusal(answer, visible(str(answer["refused"])))
             if len(value := bytes.fromhex(answer[field])) == size:
                 return value
         why = f"its answer is not one line of JSON with a {field} of {size} bytes in hexadecimal"
@@ -162,10 +180,13 @@ class ExternalSigner(Keypair):
                         raise self._fault("signer_ended", "ended without an answer", why)
         return received
 
+    def _refusal(self, answer: dict[str, Any], why: str) -> SignerFailed:
+        return SignerFailed("the signer refused", where=self.location, why=why, code="signer_refused")
+
     def _fault(self, code: str, what: str, why: str) -> SignerFailed:
         self.close()
         hint = "Check the program and its device, then try: p2pledger keys check FILE"
-        return SignerFailed(f"the signer {what}", where=shlex.join(self.command), why=why, hint=hint, code=code)
+        return SignerFailed(f"the signer {what}", where=self.location, why=why, hint=hint, code=code)
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

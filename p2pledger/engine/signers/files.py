@@ -1,4 +1,4 @@
-"""Key files of format 2, which hold an encrypted seed or the command of a signer. Members and nodes share it."""
+"""Key files of format 2, for members and nodes: an encrypted seed, a signer's command, or a key's place in a token."""
 
 from __future__ import annotations
 
@@ -17,11 +17,15 @@ PROTECTED_SCHEMA: Final = "p2pledger.key/2"
 
 
 def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dict[str, Any]:
-    """Return the file's content: a signer's command if there is no passphrase, otherwise the encrypted key."""
+    """Return the file's content: how to reach an external key if there is no passphrase, else the encrypted key."""
     from p2pledger.engine.signers.encrypted import encrypt
     from p2pledger.engine.signers.external import ExternalSigner
+    from p2pledger.engine.signers.hardware import Pkcs11Key
 
     head = {"schema": PROTECTED_SCHEMA, "name": name, "public_key": keypair.public_key.hex()}
+    if isinstance(keypair, Pkcs11Key) and passphrase is None:
+        place = {"module": keypair.token.module, "token": keypair.token.label, "label": keypair.label}
+        return {**head, "pkcs11": {**place, "timeout_s": keypair.timeout_s}}
     if isinstance(keypair, ExternalSigner) and passphrase is None:
         signer = {"command": keypair.command, "directory": str(keypair.directory), "timeout_s": keypair.timeout_s}
         return {**head, "signer": signer}
@@ -33,19 +37,17 @@ def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dic
 def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
     """Return the file's key, without prompting or starting a program. Raises BadConfiguration ``bad_key_file``."""
     from p2pledger.engine.signers.encrypted import EncryptedKey
-    from p2pledger.engine.signers.external import ExternalSigner
 
     try:
         public_key = bytes.fromhex(values["public_key"])
         if len(public_key) != 32:
             raise ValueError("public_key does not have 32 bytes")
-        if "signer" not in values:
+        if "signer" not in values and "pkcs11" not in values:
             return EncryptedKey(public_key, values["encrypted"], path, passphrase)
-        signer, found = values["signer"], path.stat()
+        found = path.stat()
         if found.st_uid not in (0, os.geteuid()) or found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
             raise ValueError("it names a program to run, so it must be yours and closed to others (chmod 600)")
-        directory = path.parent / signer["directory"]
-        return ExternalSigner(signer["command"], public_key, timeout_s=signer["timeout_s"], directory=directory)
+        return _external_key(values, path, public_key)
     except KeyError as error:
         why = f"{error} is missing"
     except TypeError:
@@ -53,3 +55,22 @@ def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None 
     except (ValueError, InvalidInput) as error:
         why = str(error)
     raise BadConfiguration("the key file cannot be used", where=str(path), why=why, code="bad_key_file")
+
+
+def _external_key(values: Mapping[str, Any], path: Path, public_key: bytes) -> Keypair:
+    from p2pledger.engine.signers.external import ExternalSigner
+    from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
+    from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
+
+    if "signer" in values:
+        signer = values["signer"]
+        directory = path.parent / signer["directory"]
+        key = ExternalSigner(signer["command"], public_key, timeout_s=signer["timeout_s"], directory=directory)
+    else:
+        place = values["pkcs11"]
+        token = Pkcs11Token(place["module"], place["token"])
+        if unknown := sorted(place.keys() - {"module", "token", "label", "timeout_s"}):
+            raise ValueError(f"pkcs11 has no field {unknown[0]!r}")
+        key = Pkcs11Key(token, place["label"], public_key, timeout_s=place["timeout_s"], key_file=path)
+    key.session_key_file = path.absolute().with_name(SESSION_KEY_FILE)  # It counts only if this key has signed it.
+    return key

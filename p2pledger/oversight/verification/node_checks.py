@@ -12,7 +12,7 @@ import trio
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, states_of
 from p2pledger.engine.directory.config import LOG_FILE, SNAPSHOTS_FOLDER, load_config
-from p2pledger.engine.server.health import HEALTHY
+from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY
 from p2pledger.engine.server.journal import last_sentence, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, Progress
@@ -27,6 +27,7 @@ _FAILING: Final = (NO_ANSWER, "connecting", "stalled")
 _MAX_SHOWN: Final = 4
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
 _STATES_ADVICE: Final = "docs/operating/monitoring.md explains the states"
+_SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
 _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow docs/operating/disaster-recovery.md"
 
 
@@ -88,12 +89,13 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
     if not states and is_institution(directory) and (last := last_sentence(folders[0] / LOG_FILE)):
         found = f"{folders[0].name} does not listen; its log ends with {last}"
         return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]
-    unwell = {name: told for name, told in states.items() if told[0] not in HEALTHY}
+    unwell = {name: told for name, told in states.items() if told[0] not in HEALTHY or SIGNER_AWAY in told[1]}
     if not unwell:
         return [_check("health", True, f"healthy: {_joined(list(states), ', ')}")] if states else []
     found = _joined([f"{name} {state}: {sentence}" for name, (state, sentence) in unwell.items()])
     is_ok = all(state not in _FAILING for state, _ in unwell.values())
     advice = _STATES_ADVICE + _QUORUM_ADVICE * any(state == "connecting" for state, _ in unwell.values())
+    advice += _SIGNER_ADVICE * any(SIGNER_AWAY in sentence for _, sentence in unwell.values())
     return [_check("health", is_ok, found, advice, warning=is_ok)]
 
 

@@ -65,3 +65,38 @@ def test_a_node_votes_through_an_external_signer(tmp_path: Path) -> None:
     assert p2pledger("keys", "external", key, *EXAMPLE, key.rename(tmp_path / "secret")).code == 0
     with sync.Cluster(directory=tmp_path / "cluster", processes=False, opening=False) as cluster:
         cluster.ledger().do("set_recovery", account="broker-1", guardians="CCDC", threshold=1).check()
+
+
+def test_rekeying_leaves_an_external_signer_only_when_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def rekey(*options: object) -> str:
+        told = market.tried("A", "node", "rekey", "--yes", *options, "--json").values
+        return told.get("code") or ok("keys", "show", key)["protection"]
+
+    monkeypatch.setenv(VARIABLE, "correct horse")
+    with market_in(tmp_path) as market:
+        market.init("A", "--role", "depository", "--register", "AAAA")
+        market.found(["A"])
+        key, first, second = market.folder("A") / "node.key", tmp_path / "first.json", tmp_path / "second.json"
+        p2pledger("keys", "external", key, *EXAMPLE, key.rename(tmp_path / "secret"))
+        shutil.copy(key, first)
+        ok("keys", "new", tmp_path / "new")
+        p2pledger("keys", "external", second, *EXAMPLE, tmp_path / "new")
+        assert (rekey(), key.read_bytes()) == ("external_key", first.read_bytes())
+        assert [rekey("--node-key", each) for each in (first, tmp_path / "new")] == ["key_in_use", "usage"]
+        assert rekey("--node-key", second) == "external"
+        assert "not in a signer" in market.tried("A", "node", "rekey", "--yes", "--encrypt").talk
+        assert rekey("--node-key", second) == "key_in_use"
+        (market.folder("A") / "retired-interrupted").mkdir()
+        key.rename(market.folder("A") / "retired-interrupted" / "node.key")
+        assert rekey() == "encrypted"
+
+
+def test_a_token_needs_the_extra_and_both_options(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def code_of(*options: object) -> str:
+        return p2pledger("keys", "new", tmp_path / "a.json", *options, "--json").values["code"]
+
+    monkeypatch.setitem(sys.modules, "pkcs11", None)
+    token = "--module", "vendor.so", "--token", "ledger"
+    assert code_of(*token) == "missing_extra"
+    assert {code_of(*token[:2]), code_of(*token, "--encrypt"), code_of("--label", "a")} == {"usage"}
+    assert not list(tmp_path.iterdir())

@@ -1,0 +1,160 @@
+"""A node's external signer, which may die, hang or lose its token while the node goes on.
+
+The node signs within its steps, so its loop waits for each signature, but for one second at most. After a failure the
+signer is *away*: every request fails at once, and the node observes. A task tests the signer in a thread, and tells the
+node when it answers in time again. The same task renews the session key (``signers/session_keys.py``).
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from p2pledger.engine.network.transport.opening import LogLine
+from p2pledger.engine.signers import session_keys
+from p2pledger.engine.signers.external import PROMPT_TIMEOUT_S, ExternalSigner
+from p2pledger.engine.signers.hardware import Pkcs11Key
+from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.errors import SignerFailed
+from p2pledger.primitives.hashing import HELLO_TAG
+from p2pledger.primitives.keys import Delegation, Keypair
+
+_DEADLINE_S: Final = 1.0
+_START_S: Final = 5.0
+"""How long a starting node waits for its signer."""
+_TEST_EVERY_S: Final = 5.0
+_FIRST_PAUSE_S: Final = 0.5
+"""Between a failure and the next test. It doubles up to ``_TEST_EVERY_S``, until two tests in a row have passed."""
+_RENEW_AGAIN_S: Final = 3_600.0
+_TEST_MESSAGE: Final = HELLO_TAG + bytes(32)
+"""It opens no session. It has the tag of a handshake, because every node's signer allows those."""
+
+
+class WatchedSigner(Keypair):
+    """The node key. Sign only in the node's loop."""
+
+    __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
+
+    def __init__(self, signer: Keypair, directory: Path, network_id: bytes, log: LogLine) -> None:
+        assert isinstance(signer, ExternalSigner)
+        super().__init__(signer.public_key, b"")
+        self._signer, self._directory, self._network_id, self._log = signer, directory, network_id, log
+        signer.sign_timeout_s = PROMPT_TIMEOUT_S  # Then a program that hangs is replaced.
+        self._trouble = "it has not answered yet"
+        self._failed = trio.Event()
+        self._renew_at_s = -inf
+
+    @property
+    def is_external(self) -> bool:
+        return True
+
+    @property
+    def trouble(self) -> str:
+        return self._trouble
+
+    def session_key(self) -> tuple[Keypair, Delegation] | None:
+        return self._signer.session_key()
+
+    def sign(self, message: bytes) -> bytes:
+        return self._request(partial(self._signer.sign, message))
+
+    def sign_transaction(self, message: bytes, body: bytes) -> bytes:
+        return self._request(partial(self._signer.sign_transaction, message, body), may_refuse=True)
+
+    def _request(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
+        if self.trouble:
+            raise SignerFailed("the node's signer is away", why=self.trouble, code="signer_away")
+        try:
+            return _in_time(sign)
+        except SignerFailed as error:
+            if not (may_refuse and error.code == "signer_refused"):
+                self._note_failure(error)
+                self._failed.set()
+            raise
+
+    async def start(self, *, needs_session: bool) -> None:
+        """Wait a little for the signer. With ``needs_session``, wait until handshakes can be signed."""
+        if isinstance(self._signer, Pkcs11Key):
+            with suppress(SignerFailed):  # The test reports it. A prompt must come before any deadline.
+                self._signer.ask_pin()
+        with trio.move_on_after(_START_S):
+            await self._test()
+        while needs_session and self.session_key() is None and not await self._test():  # noqa: ASYNC110
+            await trio.sleep(_TEST_EVERY_S)
+
+    async def watch(self, returned: Callable[[], None]) -> None:
+        """Test the signer until cancelled, and call ``returned`` after each absence."""
+        pause_s = _FIRST_PAUSE_S
+        while True:
+            self._failed = trio.Event()
+            if not self.trouble:
+                with trio.move_on_after(_TEST_EVERY_S):
+                    await self._failed.wait()
+            if not self.trouble:
+                if await self._test():
+                    pause_s = _FIRST_PAUSE_S
+            else:
+                await trio.sleep(pause_s)
+                pause_s = min(2 * pause_s, _TEST_EVERY_S)
+                if await self._test():
+                    returned()
+
+    async def _test(self) -> bool:
+        """Return whether the signer signs in time. Only a test that began during an absence ends it."""
+        was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
+        try:
+            if was_away:  # Starting the program and logging in may take longer.
+                await trio.to_thread.run_sync(sign, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(_in_time, sign, abandon_on_cancel=True)
+        except SignerFailed as error:
+            self._note_failure(error)
+            return False
+        await self._renew_session_key()
+        if was_away:
+            self._trouble = ""
+            self._log("info", "signer_available", ())
+        return True
+
+    async def _renew_session_key(self) -> None:
+        def renew() -> None:
+            data = session_keys.renewed(self._signer, self._network_id)
+            write_durably(self._directory / session_keys.SESSION_KEY_FILE, data, mode=0o600)
+
+        if trio.current_time() >= self._renew_at_s and session_keys.is_due(self.session_key(), self._network_id):
+            try:
+                await trio.to_thread.run_sync(renew, abandon_on_cancel=True)
+            except (SignerFailed, OSError) as error:
+                if isinstance(error, OSError) or error.code == "signer_refused":
+                    self._renew_at_s = trio.current_time() + _RENEW_AGAIN_S
+                self._log("warning", "session_key_not_renewed", (("sentence", str(error)),))
+
+    def _note_failure(self, error: SignerFailed) -> None:
+        trouble = f"{error.what}: {error.why}" if error.why else error.what
+        if trouble != self.trouble:
+            self._trouble = trouble
+            self._log("error", "signer_away", (("code", error.code), ("sentence", str(error))))
+
+
+def _in_time(sign: Callable[[], bytes]) -> bytes:
+    """Sign in a thread, because ending or starting a program can block too. A late signature is discarded."""
+    result = Future[bytes]()
+
+    def run() -> None:
+        try:
+            result.set_result(sign())
+        except Exception as error:
+            result.set_exception(error)
+
+    threading.Thread(target=run, name="signer", daemon=True).start()
+    try:
+        return result.result(_DEADLINE_S)
+    except TimeoutError:
+        raise SignerFailed(f"the signer did not answer within {_DEADLINE_S:g} s", code="signer_timeout") from None

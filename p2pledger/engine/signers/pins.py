@@ -1,0 +1,89 @@
+"""Where a token's PIN comes from, and which PINs it has rejected.
+
+A token locks after a few wrong PINs, and a service that is restarted would use them up in seconds. So a rejection is
+recorded beside the key file, and no process offers that PIN again. The record holds two bytes of a salted hash: enough
+to tell a corrected PIN from the rejected one, and too little to recover either.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from contextlib import suppress
+from getpass import getpass
+from hashlib import sha256
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, from_file
+from p2pledger.primitives.errors import BadConfiguration, SignerFailed
+
+_SALT_BYTES: Final = 16
+_RECORD_BYTES: Final = _SALT_BYTES + 2
+_MAX_RECORDS: Final = 64
+
+
+def configured(token: str) -> str | None:
+    """Return the PIN named by the environment. If it names a folder, that holds one file for each token label."""
+    if named := os.environ.get(PIN_FILE_VARIABLE):
+        path = Path(named)
+        try:
+            return from_file(path / token if os.path.isdir(path) else path)
+        except BadConfiguration as error:
+            raise SignerFailed("the PIN file cannot be used", where=error.where, why=error.why, code="no_pin") from None
+    return os.environ.get(PIN_VARIABLE) or None
+
+
+def typed(token: str) -> str:
+    """Prompt without echo. Raises SignerFailed ``no_pin`` without a terminal, so no service hangs."""
+    if sys.stdin is not None and sys.stdin.isatty():
+        with suppress(EOFError, UnicodeDecodeError):
+            if pin := getpass(f"PIN of token {token}: "):
+                return pin
+    raise SignerFailed(f"token {token!r} needs a PIN", hint=f"Set {PIN_FILE_VARIABLE} or {PIN_VARIABLE}", code="no_pin")
+
+
+class Rejections:
+    """The rejected PINs of one key. Without a key file, or in a read-only folder, only this object remembers them."""
+
+    def __init__(self, key_file: Path | None) -> None:
+        self._path = None if key_file is None else key_file.absolute().with_name(f"{key_file.name}.rejected")
+        self._unwritten = b""
+        self._is_cleared = False
+
+    @property
+    def would_be_lost(self) -> bool:
+        """Whether the next process with this key file could not learn of a rejection, unless an operator asked."""
+        return self._path is not None and not self._is_cleared and not os.access(self._path.parent, os.W_OK)
+
+    def __contains__(self, pin: str) -> bool:
+        data = self._unwritten + self._written()
+        records = (data[at : at + _RECORD_BYTES] for at in range(0, len(data), _RECORD_BYTES))
+        return any(record == _record(pin, record[:_SALT_BYTES]) for record in records)
+
+    def add(self, pin: str) -> None:
+        record = _record(pin, os.urandom(_SALT_BYTES))
+        if self._path is not None:
+            with suppress(OSError):
+                data = record + self._written()[: (_MAX_RECORDS - 1) * _RECORD_BYTES]
+                with open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+                    file.write(data)
+                return
+        self._unwritten += record
+
+    def clear(self) -> None:
+        """Allow each PIN one more try, at an operator's request."""
+        self._unwritten, self._is_cleared = b"", True
+        if self._path is not None:
+            with suppress(OSError):
+                self._path.unlink()
+
+    def _written(self) -> bytes:
+        if self._path is not None:
+            with suppress(OSError), self._path.open("rb") as file:
+                return file.read(_MAX_RECORDS * _RECORD_BYTES)
+        return b""
+
+
+def _record(pin: str, salt: bytes) -> bytes:
+    return (salt + sha256(salt + pin.encode()).digest())[:_RECORD_BYTES]

@@ -1,0 +1,157 @@
+"""A node whose signer fails: it observes, keeps what it has admitted, resumes, and never asks for conflicting votes."""
+
+import random
+import threading
+from collections import defaultdict
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger.engine.consensus.engine import Build, Built
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server import signer_watch
+from p2pledger.engine.signers.external import ExternalSigner
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.errors import SignerFailed
+from p2pledger.primitives.hashing import VOTE_TAG
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.reasons import Reason
+from tests.engine.consensus.test_simplex import FIRST, KEYPAIRS, TIMEOUT_MS, Desk
+from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
+
+
+class Flaky(Keypair):
+    """With ``fails_in`` it signs so many messages; it signs the next one too, but that signature is lost."""
+
+    __setattr__ = object.__setattr__
+    trouble = ""
+
+    def __init__(self, key: Keypair) -> None:
+        super().__init__(key.public_key, key._secret)
+        self.fails_in = -1
+        self.signed: list[bytes] = []
+
+    def sign(self, message: bytes) -> bytes:
+        if not self.trouble:
+            self.signed.append(message)
+            self.trouble, self.fails_in = "away" if self.fails_in == 0 else "", self.fails_in - 1
+        if self.trouble:
+            raise SignerFailed("away")
+        return super().sign(message)
+
+
+class FlakyNetwork(SmallNetwork):
+    def _make(self, number: int, recovery: Recovery | None = None) -> Peer:
+        return Peer(self.genesis, Flaky(NODE_KEYS[number]), name=f"v{number}", archive=self.disks[number])
+
+    def key(self, number: int) -> Flaky:
+        return self.peers[number].node.keypair
+
+    def bring_back(self, number: int) -> None:
+        self.key(number).trouble, self.key(number).fails_in = "", -1
+        self.peers[number].node.has_signer_returned = True
+        self.fire(number)
+
+
+@pytest.mark.parametrize("genesis", [genesis_of(1), genesis_of(4), chain_genesis("poa"), chain_genesis("pos")])
+@pytest.mark.parametrize("fails_in", [0, 1])
+def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_in: int) -> None:
+    network = FlakyNetwork(genesis)
+    network.run(2_000)
+    network.found()
+    for number in range(network.size):
+        network.key(number).fails_in = fails_in if number == 0 else 0
+    network.submit(0, network.transfer())
+    network.run(3_000)
+    network.submit(0, network.transfer())
+    assert (network.admitted(), network.settled()) == ([Reason.OK, Reason.NOT_READY], {})
+    for number in range(network.size):
+        network.bring_back(number)
+    network.run(6_000)
+    assert (list(network.settled().values()), network.halted) == ([bytes(4)], [])
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
+    network, chance = FlakyNetwork(wire_versions=dict.fromkeys(range(4), 1 + seed % 2)), random.Random(seed)
+    network.found()
+    for _ in range(120):
+        number = chance.randrange(4)
+        if network.key(number).trouble:
+            network.bring_back(number)
+        elif chance.random() < 0.5:
+            network.key(number).fails_in = chance.randrange(3)
+        network.submit(chance.randrange(4), network.transfer())
+        network.run(chance.choice((1, 5, 50, 2_500)))
+    for number in range(4):
+        network.bring_back(number)
+    network.run(60_000)
+    assert len(network.settled()) == network.admitted().count(Reason.OK) > 20
+    assert (len(network.roots()), network.halted) == (1, [])
+    for number in range(4):
+        votes = defaultdict(set)
+        for message in network.key(number).signed:
+            if message.startswith(VOTE_TAG):
+                *_, view, kind, block = decode_own(message[8:], what="vote")
+                votes[view, kind].add(block)
+        assert {len(blocks) for blocks in votes.values()} == {1}
+        assert not [view for view, kind in votes if kind == VoteKind.NULLIFY and (view, VoteKind.FINALISE) in votes]
+
+
+def test_a_lost_nullify_vote_rules_out_a_finalise_vote() -> None:
+    desk = Desk(keypair=(key := Flaky(KEYPAIRS[0])))
+    key.fails_in = 0
+    desk.work()
+    assert (desk.wait_until(TIMEOUT_MS), len(key.signed), desk.engine.votes) == ([], 1, False)
+    key.trouble = ""
+    desk.engine.release_votes()
+    desk.certify(VoteKind.NOTARISE, 1, FIRST.id)
+    assert (len(key.signed), desk.engine.votes) == (1, True)
+
+
+def test_a_lost_proposal_is_not_followed_by_another_in_its_view() -> None:
+    desk = Desk(keypair=(key := Flaky(KEYPAIRS[1])))
+    key.fails_in = 0
+    desk.work()
+    desk.tell(Built(1, FIRST))
+    assert desk.said() == []
+    key.trouble = ""
+    desk.engine.release_votes()
+    desk.work()
+    assert desk.all(Build) == []
+    assert desk.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, VoteKind.NULLIFY, 1)]
+
+
+class Hanging(ExternalSigner):
+    def __init__(self) -> None:
+        super().__init__(["unused"], KEYPAIRS[0].public_key)
+        self.answers = threading.Event()
+
+    def sign(self, message: bytes) -> bytes:
+        self.answers.wait()
+        return KEYPAIRS[0].sign(message)
+
+
+async def test_a_hanging_signer_holds_up_the_loop_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    signer, events, returned = Hanging(), [], trio.Event()
+    signer.session_key_file = tmp_path / "session.key"
+    key = signer_watch.WatchedSigner(signer, tmp_path, bytes(8), lambda level, event, fields: events.append(event))
+    signer.answers.set()
+    await key.start(needs_session=True)
+    assert key.session_key()[1].is_signed_by(key.public_key)
+    signer.answers.clear()
+    with monkeypatch.context() as patch:
+        patch.setattr(signer_watch, "_DEADLINE_S", 0.01)
+        for code in ("signer_timeout", "signer_away"):
+            with pytest.raises(SignerFailed) as caught:
+                key.sign(b"m")
+            assert caught.value.code == code
+    signer.answers.set()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(key.watch, returned.set)
+        await returned.wait()
+        nursery.cancel_scope.cancel()
+    assert (key.sign(b"m"), events[-2:]) == (KEYPAIRS[0].sign(b"m"), ["signer_away", "signer_available"])
