@@ -2,10 +2,13 @@
 
     python benchmarks/against_release.py --cometbft --out comparison
     python benchmarks/against_release.py --rows latency --rates 100 500 2000 5000 --release ../other-checkout
+    python benchmarks/against_release.py --rows broadcast --release 8f7fdf91
 
 Each side runs its own generator, nodes and default parameters with four validators, and without tracing. The order of
 the systems rotates from round to round. A figure is the median over the rounds, and a ratio divides this checkout's
 figure by the other system's. The output folder gets comparison.json with every round's figures, and two SVG plots.
+
+The row ``broadcast`` runs only if it is named. It has ten validators with narrow uplinks, of which one gets all trades.
 
 Exit code 1 if a run failed, gave a wrong result or was interrupted. A missed target is only reported.
 """
@@ -44,6 +47,7 @@ REPOSITORY: Final = Path(__file__).resolve().parent.parent
 OURS: Final = "this checkout"
 PEER: Final = peer_cometbft.TUNED
 ROWS: Final = ("latency", "overload", "pretrade", "stages")
+BROADCAST: Final = "broadcast"
 THROUGHPUT: Final = "most trades/s under overload"
 PRETRADE: Final = "p99 of pre-trade checks (ms)"
 TARGETS: Final = {
@@ -59,6 +63,7 @@ TARGETS: Final = {
 _WARMUP_S: Final = 2.0
 _TRADE_BYTES: Final = 457
 """The mean size of a trade of the default workload, which CometBFT's transactions are given."""
+_NARROW_LINKS: Final = "[network]\nlatency_ms = 15.0\nbandwidth_mbit = 10\n"
 _RUN_WITHIN_S: Final = 180.0
 _PRETRADE_PROGRAM: Final = """
 import json, sys, trio
@@ -167,6 +172,23 @@ def pretrade(source: Path, plan: Mapping[str, Any]) -> Figures:
     return {PRETRADE: 1000 * percentile(checks_s, 0.99)}
 
 
+def broadcast(source: Path, rate: int, plan: Mapping[str, Any]) -> Figures:
+    """Bytes and processor time are given for each trade that settled, so an overloaded side shows its waste too."""
+    narrow = {"validators": 10, "gateways": 1, "network": _NARROW_LINKS, "limit_s": 2.0}
+    run = run_in(source, {**plan, **narrow, "arrivals": f"fixed:{rate}"})
+    if not (settled_per_s := run["committed_per_s"]):
+        raise P2PLedgerError("no trade settled in time")
+    sent_per_s = max(node["bytes_out"] / node["wall_s"] for node in run["nodes"])
+    figures = {
+        "trades/s settled": settled_per_s,
+        "most bytes sent per byte of trades": sent_per_s / settled_per_s / run["transaction_bytes"],
+        "CPU per trade (us)": costs_of(run)["cpu_per_trade_us"] or 0.0,
+    }
+    if (p50_us := histogram_of(run).percentile_us(0.5)) is not None:
+        figures["p50 (ms)"] = p50_us / 1000
+    return {f"one origin, {rate}/s: {name}": value for name, value in figures.items()}
+
+
 def round_of(
     number: int, options: argparse.Namespace, sources: Mapping[str, Path]
 ) -> Iterator[tuple[str, str, Callable[[], Figures]]]:
@@ -191,6 +213,9 @@ def round_of(
         )
     for name, source in rotated(sources) if "pretrade" in options.rows else ():
         yield "pre-trade checks", name, partial(pretrade, source, plan)
+    for rate in options.broadcast if BROADCAST in options.rows else ():
+        for name, source in rotated(sources):
+            yield f"one origin, {rate}/s", name, partial(broadcast, source, rate, plan)
 
 
 def cometbft_run(programs: Path, plan: Mapping[str, Any]) -> dict[str, Any]:
@@ -277,7 +302,9 @@ def compare(options: argparse.Namespace) -> int:
         failures.append("interrupted: these results are partial")
 
     ratios = ratios_of(rounds)
-    arguments = {name: getattr(options, name) for name in ("rates", "seconds", "overload", "overload_seconds")}
+    arguments = {
+        name: getattr(options, name) for name in ("rates", "seconds", "overload", "overload_seconds", BROADCAST)
+    }
     values = {"machine": asdict(machine), "software": software, "arguments": arguments, "rounds": rounds}
     values |= {"ratios": ratios, "stages": stages, "failures": failures}
     (options.out / "comparison.json").write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")
@@ -297,19 +324,23 @@ def main() -> int:
     add("--release", default="e67925b", help="a commit, or a source folder with its optimised core built in place")
     add("--name", help="of that side in the table and the plot")
     add("--cometbft", nargs="?", const="", metavar="DIR", help="run tuned CometBFT too; DIR has its built programs")
-    add("--rows", nargs="+", choices=ROWS, default=ROWS)
+    add("--rows", nargs="+", choices=(*ROWS, BROADCAST), default=ROWS)
     add("--rounds", type=int, default=3)
     add("--rates", nargs="+", type=int, default=[100, 500], help="trades a second, for latency and stages")
     add("--seconds", type=float, default=6.0, help=f"of each run, including {_WARMUP_S:g} of warm-up")
     add("--overload", nargs="+", type=int, default=[16_000], help="trades offered a second; the best result counts")
     add("--overload-seconds", type=float, default=9.0, help="including one second of warm-up")
+    add("--broadcast", nargs="+", type=int, default=[250, 1_400], help="trades offered a second to the one origin")
     add("--out", type=Path, default=Path("p2pledger-bench") / "against-release")
     options = parser.parse_args()
     if options.rounds < 1 or options.name in (OURS, PEER):
         parser.error("--rounds must be positive, and --name must differ from the other systems")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        for rates, seconds in ((options.rates, options.seconds), (options.overload, options.overload_seconds)):
+        for rates, seconds in (
+            (options.rates + options.broadcast, options.seconds),
+            (options.overload, options.overload_seconds),
+        ):
             for rate in rates:
                 Plan(arrivals=f"fixed:{rate}", seconds=seconds, warmup_s=_WARMUP_S).check()
         return compare(options)

@@ -7,6 +7,7 @@ from typing import Final
 
 __all__ = [
     "ACCOUNT_TAG",
+    "BATCH_HEAD_TAG",
     "BATCH_SIGN_TAG",
     "BATCH_TAG",
     "BLOCK_TAG",
@@ -82,6 +83,7 @@ SEED_TAG: Final = b"p2pl.sd1"
 COMMITMENT_TAG: Final = b"p2pl.cm1"
 PAYLOAD_TAG: Final = b"p2pl.py1"
 PAYLOAD_HEAD_TAG: Final = b"p2pl.ph1"
+BATCH_HEAD_TAG: Final = b"p2pl.bh1"
 LEGS_TAG: Final = b"p2pl.lg1"
 LOOKALIKE_TAG: Final = b"p2pl.lk1"
 MATCHING_TAG: Final = b"p2pl.mt1"

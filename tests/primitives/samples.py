@@ -143,6 +143,8 @@ def sample_messages() -> list[messages.Message]:
         messages.MarkedAnswer(4, "", ((BOND, 5, 6),), 8, "cut_off", 6_000),
         messages.Probe(1_500_000_000_000, 16),
         messages.Confirmation(1_500_000_000_000, 8, 9, ((ALICE, 250),)),
+        messages.BatchHead(b"d" * 32, 10_000, b"r" * 16, b"h" * 64),
+        messages.WantPieces(b"i" * 32, (0, 1)),
     ]
 
 

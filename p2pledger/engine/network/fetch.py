@@ -64,7 +64,13 @@ class Fetcher:
         """When the next silence is to be noticed."""
         return min((wanted.due_ms for wanted in self._wanted.values()), default=None)
 
-    def want(self, items: Iterable[bytes], hints: tuple[bytes, ...]) -> None:
+    def want(
+        self,
+        items: Iterable[bytes],
+        hints: tuple[bytes, ...],
+        due_ms: Callable[[bytes, tuple[bytes, ...]], int] = lambda item, hints: 0,
+    ) -> None:
+        """``due_ms`` gives the time of the first request for an item, which may be on its way already."""
         for item in items:
             if item in self._wanted:
                 continue
@@ -72,7 +78,7 @@ class Fetcher:
                 # A Byzantine node may have invented the oldest; if not, it will be requested again.
                 del self._wanted[next(iter(self._wanted))]
                 self.given_up += 1
-            self._wanted[item] = _Wanted(hints)
+            self._wanted[item] = _Wanted(hints, due_ms=due_ms(item, hints))
 
     def got(self, item: bytes) -> bool:
         """The item is here. True if it was wanted."""

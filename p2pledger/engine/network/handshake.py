@@ -51,7 +51,7 @@ __all__ = [
     "hello_message",
 ]
 
-WIRE_VERSIONS: Final = (2, 1)
+WIRE_VERSIONS: Final = (3, 2, 1)
 """What this program speaks, the best first."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64

@@ -5,8 +5,9 @@ Around the node it keeps
 * **sessions** with other nodes, one for each key at most, and any number of clients. Who is let in depends on the
   profile (``admission.py``);
 * **gossip**: batches, votes, proposals and certificates go to all nodes, directly or through a leader (``routes.py``).
-  In a small network everybody is connected with everybody. Where nodes have fewer sessions (``degree``) all this is
-  relayed along a mesh (``relay.py``), and a node may find its peers by itself (``discovery.py``);
+  Usually everybody is connected with everybody, and a busy maker's batches travel in pieces (``dispersal.py``). Where
+  nodes have fewer sessions (``degree``) all this is relayed along a mesh (``relay.py``), and a node may find its peers
+  by itself (``discovery.py``);
 * **batches** that a block names and that did not come: they are fetched (``fetch.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
   current (``freshness.py``, ``reads.py``).
@@ -32,6 +33,7 @@ from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.block_exchange import Talk
 from p2pledger.engine.network.discovery import Discovery
+from p2pledger.engine.network.dispersal import Dispersal
 from p2pledger.engine.network.effects import (
     OBSERVER,
     Computed,
@@ -100,6 +102,7 @@ from p2pledger.primitives.chain.messages import (
     Addresses,
     Answer,
     BatchForLeader,
+    BatchHead,
     BatchMessage,
     BlockMessage,
     CertificateMessage,
@@ -126,6 +129,7 @@ from p2pledger.primitives.chain.messages import (
     WantAddresses,
     WantBlocks,
     WantPayload,
+    WantPieces,
     decode_message,
 )
 from p2pledger.primitives.chain.messages import (
@@ -142,7 +146,7 @@ INLINE_US: Final = 1_000
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
-_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Submit, Query)
+_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Piece, Submit, Query)
 """Messages that change nothing here, but perhaps in the node, which knows that itself."""
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
@@ -232,6 +236,7 @@ class Peer:
         """Something has happened since it looked around that may have to do with more than the node."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
+        self._dispersal = Dispersal(self, self._take_batch, is_enabled=self._routes is not None and not degree)
         self._gaps = Gaps(self, self._talk)
         self.freshness = Freshness(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
@@ -366,6 +371,7 @@ class Peer:
             self.has_news = False
             if self._last_votes is not None:
                 self._last_votes.look()
+            self._dispersal.look()
             self.obey(self.node.proceed(now_ms))
             self.freshness.look()
             self._stream_waits.look()
@@ -470,6 +476,7 @@ class Peer:
             if self._discovery is not None:
                 self._discovery.closed(key, self.now_ms)
             self._batches.lost(key)
+            self._dispersal.lost(key)
             self._talk.lost(key)
             self.freshness.lost(key)
             if self._last_votes is not None:
@@ -512,6 +519,7 @@ class Peer:
         """
         if self._relay is None:
             raise PeerFault("nothing is relayed in this network", code="wrong_role")
+        self.has_news = True
         for delivery in self._relay.receive(session.key, message, self.now_ms):
             try:
                 inner = decode_message(delivery.data)
@@ -668,17 +676,13 @@ class Peer:
         self.obey(self.node.work_out(partial(or_failed, query, run), done, cost_us=cost_us))
 
     def _from_node(self, session: PeerSession, message: Message, sender: bytes) -> None:
-        node, now_ms = self.node, self.now_ms
         match message:
             case BatchMessage(data) | BatchForLeader(data):
                 digest = likely_digest(data)
-                if digest is not None:
-                    self._mark_arrival(digest, data)
-                    if self._routes is not None and isinstance(message, BatchForLeader):
-                        self._routes.expect(digest)
-                wanted = digest is not None and self._batches.got(digest)
-                self.has_news |= wanted
-                self.obey(node.receive_batch(data, sender, wanted=wanted, now_ms=now_ms, digest=digest))
+                if digest is None or digest in self._batches or not self._dispersal.holds_back(message, sender, digest):
+                    self._take_batch(message, sender, digest)
+            case Piece() | BatchHead() | WantPieces() if self._dispersal.speaks(session):
+                self._dispersal.take(session, message)
             case BlockMessage(data):
                 arrived = Block.decode(data)
                 self._mark_arrival(arrived.id, data, is_block=True)
@@ -710,6 +714,15 @@ class Peer:
                 self._from_relay(session, message)
             case _:
                 self._talk.take(session, message, sender)
+
+    def _take_batch(self, message: BatchMessage | BatchForLeader, sender: bytes, digest: bytes | None) -> None:
+        if digest is not None:
+            self._mark_arrival(digest, message.data)
+            if self._routes is not None and isinstance(message, BatchForLeader):
+                self._routes.expect(digest)
+        wanted = digest is not None and self._batches.got(digest)
+        self.has_news |= wanted
+        self.obey(self.node.receive_batch(message.data, sender, wanted=wanted, now_ms=self.now_ms, digest=digest))
 
     def may_ask(self, session: PeerSession, items: int) -> bool:
         """Whether this session's question is answered; who asks for more than its share is not."""
@@ -761,10 +774,10 @@ class Peer:
                 case StreamBatch(digest, data, is_new):
                     if is_new and self._routes is not None and self._routes.takes(digest, len(data)):
                         self.has_news = True
-                    else:
+                    elif not is_new or not self._dispersal.sends(digest, data):
                         self.spread(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
-                    self._batches.want(digests, hints)
+                    self._batches.want(digests, hints, self._dispersal.fetch_due_ms)
                 case Admitted(client, request, codes, retry_after_ms):
                     if client in self._sessions:
                         # A refusal may rest on the final state, so it keeps its place.
@@ -807,6 +820,7 @@ class Peer:
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
         times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms, self._stream_waits.due_ms
+        times.append(self._dispersal.due_ms)
         if self._last_votes is not None:
             times.append(self._last_votes.due_ms)
         if self._discovery is not None:

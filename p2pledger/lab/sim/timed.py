@@ -1,4 +1,4 @@
-"""A fault-free network of real peers in which work takes time. Predictions run on it.
+"""A network of real peers in which work takes time. Predictions run on it.
 
 A validator follows the server's driver. It wakes, steps through the queued events in one turn, and looks around. It
 commits once, and writes each session once: after the commit if one of its frames follows a vote, otherwise before it.
@@ -8,6 +8,8 @@ record log to the databases, run in other threads.
 A turn or a job takes the processor time that the real code has just used, so nothing here knows the protocol's messages
 or their costs. Sockets and the disk are not real: ``Costs`` has their prices. Because the charges are measured, two
 runs differ slightly, unlike those of the seeded world.
+
+Nothing fails, unless a validator is given a filter for what it sends (``TimedValidator.tamper``).
 """
 
 from __future__ import annotations
@@ -32,6 +34,7 @@ from p2pledger.engine.network.effects import (
     Persist,
     Received,
     Send,
+    SessionClosed,
     SessionOpened,
     SetTimer,
     Started,
@@ -62,6 +65,7 @@ _SLICE_US: Final = 3_000
 """Time for which a thread keeps a core that another one wants."""
 _TRANSFER_EVERY_US: Final = 200_000
 _TIMER_RESOLUTION_US: Final = 100
+_REDIAL_US: Final = 1_000_000
 _CLIENT_SESSION: Final = 1
 _MAX_SUBMITTED: Final = 500
 
@@ -158,6 +162,7 @@ class _Route:
 
     deliver: Callable[[Sequence[bytes]], None]
     link: Link | None = None
+    peer: TimedValidator | None = None
 
 
 class TimedValidator:
@@ -165,8 +170,10 @@ class TimedValidator:
 
     def __init__(self, network: TimedNetwork, name: str, keypair: Keypair, cores: Cores) -> None:
         self.name = name
-        self.identity = Identity(keypair.public_key, VALIDATOR, name, WIRE_VERSIONS[0])
+        self.identity = Identity(keypair.public_key, VALIDATOR, name, network.wire_version)
         self.usage = Usage()
+        self.tamper: Callable[[bytes], bytes | None] | None = None
+        """Makes this validator faulty: it replaces each payload for another validator, or drops it by None."""
         self.on_commit: Callable[[Sequence[Record]], None] = lambda records: None
         self._network = network
         self._cores = cores
@@ -174,6 +181,7 @@ class TimedValidator:
         self._disk = Disk()
         self.peer = Peer(network.genesis, keypair, name=name, archive=self._disk)
         self._routes: dict[int, _Route] = {}
+        self._closed: set[int] = set()
         self._inbox: deque[Event] = deque([Started()])
         self._jobs: deque[Compute] = deque()
         self._workers = 0
@@ -191,8 +199,18 @@ class TimedValidator:
 
     def open(self, session: int, identity: Identity, route: _Route, *, is_dialled: bool = False) -> None:
         self._routes[session] = route
+        self._closed.discard(session)
         self._inbox.append(SessionOpened(session, identity, is_dialled))
         self._network.after(0, self._wake)
+
+    def _hang_up(self, other: TimedValidator) -> None:
+        """Close this end of the session with another validator, and open it again a second later."""
+        session, route = next((number, route) for number, route in self._routes.items() if route.peer is other)
+        if session not in self._closed:
+            self._closed.add(session)
+            self._inbox.append(SessionClosed(session))
+            self._network.after(0, self._wake)
+            self._network.after(_REDIAL_US, partial(self.open, session, other.identity, route))
 
     def receive(self, session: int, payloads: Sequence[bytes]) -> None:
         self._inbox.extend(Received(session, payload) for payload in payloads)
@@ -284,6 +302,10 @@ class TimedValidator:
         for effect in effects:
             match effect:
                 case Send(session, payload):
+                    if self.tamper is not None and session != _CLIENT_SESSION:
+                        if (tampered := self.tamper(payload)) is None:
+                            continue
+                        payload = tampered
                     if self._has_vote and session not in self._after_vote:
                         self._after_vote[session] = self._before_vote.pop(session, [])
                     (self._after_vote if self._has_vote else self._before_vote).setdefault(session, []).append(payload)
@@ -302,6 +324,9 @@ class TimedValidator:
                     if at_ms is not None:
                         due_us = max(1_000 * (at_ms - network.genesis.time_ms), network.now_us + _TIMER_RESOLUTION_US)
                         network.at(due_us, partial(self._fire, at_ms))
+                case Disconnect(session) if (other := self._routes[session].peer) and other.tamper is not None:
+                    self._hang_up(other)
+                    other._hang_up(self)
                 case Halt() | Disconnect():
                     what = f"the simulated validator {self.name} stopped or closed a session"
                     raise P2PLedgerError(what, why=effect.sentence, code="prediction_failed")
@@ -400,7 +425,7 @@ class TimedNetwork(Schedule):
 
     Each validator has one core, or all of them share ``shared_cores``, as a local cluster does. ``client`` is the key
     and the name of a member. ``meter_ns`` reads the processor clock. A validator that stops, and a transaction that is
-    refused, raise P2PLedgerError.
+    refused, raise P2PLedgerError. So does a closed session, unless its other end is faulty.
     """
 
     def __init__(
@@ -414,8 +439,10 @@ class TimedNetwork(Schedule):
         seed: int = 1,
         shared_cores: int = 0,
         meter_ns: Callable[[], int] = time.thread_time_ns,
+        wire_version: int = WIRE_VERSIONS[0],
     ) -> None:
         super().__init__()
+        self.wire_version = wire_version
         self.genesis = genesis
         self.costs = costs
         self.seed = seed
@@ -432,6 +459,6 @@ class TimedNetwork(Schedule):
             links = NodeLinks(topology, one.name, chance)
             for session, other in enumerate(self.validators, _CLIENT_SESSION + 1):
                 if other is not one and not topology.is_cut(one.name, other.name):
-                    route = _Route(partial(other.receive, number), links.link(other.name))
+                    route = _Route(partial(other.receive, number), links.link(other.name), other)
                     one.open(session, other.identity, route, is_dialled=number < session)
         self.clients = [TimedClient(self, each, Identity(client[0], CLIENT, client[1])) for each in self.validators]

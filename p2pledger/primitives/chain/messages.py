@@ -16,7 +16,7 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import once
-from p2pledger.primitives.hashing import PAYLOAD_HEAD_TAG, PAYLOAD_TAG, ZERO_HASH, tagged_hash
+from p2pledger.primitives.hashing import BATCH_HEAD_TAG, PAYLOAD_HEAD_TAG, PAYLOAD_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.reasons import MOST_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Digest
 from p2pledger.primitives.schema.fields import Shape
@@ -31,6 +31,7 @@ from p2pledger.primitives.schema.forms import (
 )
 
 __all__ = [
+    "BATCH_PIECE_BYTES",
     "MAX_ADDRESSES",
     "MAX_MESSAGE_BYTES",
     "MAX_PAYLOAD_BYTES",
@@ -38,8 +39,10 @@ __all__ = [
     "MAX_SMALL_PAYLOAD_BYTES",
     "MAX_WITNESSES",
     "PIECE_BYTES",
+    "RELAY_NAME_BYTES",
     "Addresses",
     "Answer",
+    "BatchHead",
     "BatchMessage",
     "BlockMessage",
     "Branch",
@@ -73,6 +76,8 @@ __all__ = [
     "WantCertificates",
     "WantChain",
     "WantPayload",
+    "WantPieces",
+    "batch_head_id",
     "decode_message",
     "head_id",
     "payload_id",
@@ -85,6 +90,11 @@ PIECE_BYTES: Final = 65_536
 MAX_PAYLOAD_BYTES: Final = 256 * PIECE_BYTES
 MAX_PAYLOAD_IDS: Final = 1_024
 """In one announcement."""
+BATCH_PIECE_BYTES: Final = 8_192
+"""Small enough that a relay's copies leave a narrow uplink quickly, and large enough to cost little for each trade."""
+RELAY_NAME_BYTES: Final = 8
+"""A head names a relay by the first bytes of its key."""
+_MAX_BATCH_PIECES: Final = MAX_MESSAGE_BYTES // BATCH_PIECE_BYTES
 MAX_ADDRESSES: Final = 256
 """In one answer."""
 MAX_WITNESSES: Final = 1_024
@@ -307,6 +317,40 @@ class Confirmation(Message):
     others: Annotated[tuple[tuple[Digest, int], ...], within(0, MAX_WITNESSES)]
 
 
+@dataclass(frozen=True, slots=True)
+class BatchHead(Message):
+    """Announces a batch of the sender that comes in pieces (``network/dispersal.py``). (Wire version 3.)
+
+    For each piece, ``relays`` has the name of the validator that forwards it, and ``hashes`` its SHA-256.
+    """
+
+    type: ClassVar[int] = 53
+    digest: Digest
+    size_bytes: Annotated[int, within(1, MAX_MESSAGE_BYTES)]
+    relays: Annotated[bytes, within(0, RELAY_NAME_BYTES * _MAX_BATCH_PIECES)]
+    hashes: Annotated[bytes, within(0, 32 * _MAX_BATCH_PIECES)]
+
+    @property
+    def pieces_count(self) -> int:
+        return -(-self.size_bytes // BATCH_PIECE_BYTES)
+
+    def relay(self, index: int) -> bytes:
+        return self.relays[RELAY_NAME_BYTES * index : RELAY_NAME_BYTES * (index + 1)]
+
+    def check(self) -> None:
+        if len(self.hashes) != 32 * self.pieces_count or len(self.relays) != RELAY_NAME_BYTES * self.pieces_count:
+            raise PeerFault("the number of pieces in a batch's head does not match its size", code="malformed")
+
+
+@dataclass(frozen=True, slots=True)
+class WantPieces(Message):
+    """Asks a batch's maker for pieces that their relays did not bring; each comes as a Piece. (Wire version 3.)"""
+
+    type: ClassVar[int] = 54
+    id: Digest
+    indexes: Annotated[tuple[int, ...], within(0, _MAX_BATCH_PIECES)]
+
+
 # --- relaying -------------------------------------------------------------------------------------------------------
 
 
@@ -337,7 +381,7 @@ class PayloadHead(Message):
 
 @dataclass(frozen=True, slots=True)
 class Piece(Message):
-    """One piece of a large payload: 64 KiB, the last one what is left."""
+    """One piece of a large payload (64 KiB) or of a batch (8 KiB). The last piece has the remainder."""
 
     type: ClassVar[int] = 42
     id: Digest
@@ -532,6 +576,8 @@ _MESSAGES: Final[dict[int, type[Message]]] = {
         Pong,
         Probe,
         Confirmation,
+        BatchHead,
+        WantPieces,
         Payload,
         PayloadHead,
         Piece,
@@ -560,6 +606,11 @@ def payload_id(topic: int, data: bytes) -> bytes:
 def head_id(head: PayloadHead) -> bytes:
     """The identifier of a large payload."""
     return tagged_hash(PAYLOAD_HEAD_TAG, encode(head.values()))
+
+
+def batch_head_id(maker: bytes, head: BatchHead) -> bytes:
+    """The identifier that the pieces of a batch name. ``maker`` is the key of the head's sender."""
+    return tagged_hash(BATCH_HEAD_TAG, maker + encode(head.values()))
 
 
 @once

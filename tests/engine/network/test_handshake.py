@@ -86,7 +86,7 @@ def test_the_role_is_told(role: int) -> None:
 @pytest.mark.parametrize(
     ("changes", "code"),
     [
-        ({"wire_versions": (3, 4)}, "unknown_wire_version"),
+        ({"wire_versions": (4, 5)}, "unknown_wire_version"),
         ({"wire_versions": ()}, "unknown_wire_version"),
         ({"network_id": bytes(8)}, "wrong_network"),
         ({"genesis_hash": GENESIS[:8] + bytes(24)}, "wrong_genesis"),
@@ -99,7 +99,7 @@ def test_strangers_are_refused_by_name(changes: dict[str, object], code: str) ->
 
 
 def test_a_newer_node_that_still_speaks_our_version_is_welcome() -> None:
-    assert at_bob().receive(hello_of(ALICE, wire_versions=(3, 2))) == Accept(2).encode()
+    assert at_bob().receive(hello_of(ALICE, wire_versions=(4, 3))) == Accept(3).encode()
 
 
 def test_an_older_node_is_known_by_its_version() -> None:

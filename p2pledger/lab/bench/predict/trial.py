@@ -12,6 +12,7 @@ from typing import Final
 from p2pledger.client.access.consortium import BANK, Consortium
 from p2pledger.client.access.development import development_parameters
 from p2pledger.cluster.opening import AssetPlan, define_transactions, issue_transactions
+from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import in_regions, names_of, placed
 from p2pledger.lab.bench.progress import Progress
@@ -40,6 +41,7 @@ class Setup:
     topology: Topology = field(default_factory=in_regions)
     parameters: Mapping[str, int] = field(default_factory=dict)
     seed: int = 1
+    wire_version: int = WIRE_VERSIONS[0]
 
     def links(self) -> Topology:
         return placed(self.topology, names_of(self.validators))
@@ -104,6 +106,7 @@ class Trial:
             seed=setup.seed,
             shared_cores=shared_cores,
             meter_ns=meter_ns,
+            wire_version=setup.wire_version,
         )
         self.network.validators[0].on_commit = on_commit
         self._progress = progress
@@ -148,13 +151,20 @@ class Trial:
                 show((network.now_us - began_us) / 1e6)
 
     def offer(
-        self, rate: float, seconds: float, warmup_s: float, *, slot_us: int = 1, limit_s: float = LIMIT_S
+        self,
+        rate: float,
+        seconds: float,
+        warmup_s: float,
+        *,
+        slot_us: int = 1,
+        limit_s: float = LIMIT_S,
+        origins: int | None = None,
     ) -> Sample:
-        """Offer trades at fixed intervals to the validators in round robin.
+        """Offer trades at fixed intervals to the first ``origins`` validators, or to all, in round robin.
 
         Each client sends its due trades once in ``slot_us``. The latency of a trade runs from its due time.
         """
-        network, clients, valid_until = self.network, self.network.clients, self._valid_until
+        network, clients, valid_until = self.network, self.network.clients[:origins], self._valid_until
         began_us, height, before = network.now_us, self._height, self._usage()
         due_us: dict[bytes, int] = {}
         messages: dict[tuple[int, int], list[bytes]] = {}
@@ -172,7 +182,7 @@ class Trial:
         self._run(len(due_us), seconds + limit_s, lambda now_s: self._progress.show(now_s, seconds, len(settled_us)))
         first_us, last_us = began_us + 1e6 * warmup_s, began_us + 1e6 * seconds
         latencies_ms = [(settled_us.get(name, inf) - at) / 1_000 for name, at in due_us.items() if at >= first_us]
-        used = ((now - then) / len(clients) for now, then in zip(self._usage(), before, strict=True))
+        used = ((now - then) / len(network.validators) for now, then in zip(self._usage(), before, strict=True))
         return Sample(
             rate=rate,
             latencies_ms=sorted(latencies_ms),

@@ -1,0 +1,390 @@
+"""Sends a busy validator's large batches in pieces through the other validators (Simplex, full mesh).
+
+A maker that sends a batch to N peers needs N times the bandwidth of its trades, while the peers' uplinks idle. So it
+sends everybody only a *head*, with the hash of each piece, and gives each piece to one *relay*, who forwards it to
+everybody. The relays rotate. Every validator then sends about one byte for each byte of trades, at the price of one
+more message delay. This is the two-level tree of SplitStream (Castro et al., 2003), with the pieces of ``relay.py``.
+
+A head needs no signature, since it comes over the session with its maker, whose key is part of its id. A piece names
+that id, and a relay verifies it before forwarding it. So a piece that does not match is its sender's fault, and a maker
+cannot frame a relay. The assembled batch is validated like one that the maker sent whole.
+
+| event | response |
+|---|---|
+| no session with a piece's relay | the piece is requested from the maker at once |
+| a piece is missing half a view timeout after its head | it is requested from the maker |
+| over a third of the validators request the same piece | the maker suspends its relay, for twice as long each time |
+| a block names a batch that is under way | the fetch (``fetch.py``) waits, but only once |
+| the maker does not answer | the batch is dropped, and fetched if a block names it |
+
+There is no erasure code. Tolerating a third of the relays that way would cost half as many bytes again, and a message
+from every validator for every batch, also while nothing fails.
+
+A maker's batches reach the node in the order in which they were sent, whole or in pieces. Peers below wire version 3
+get whole batches. Pieces travel over the same sessions as whole batches, so only nodes that may read them get them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import field
+from hashlib import sha256
+from typing import Final
+
+from p2pledger.engine.consensus.engine import Offence
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.effects import Log, Send
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.batches import likely_digest
+from p2pledger.primitives.chain.messages import (
+    BATCH_PIECE_BYTES,
+    RELAY_NAME_BYTES,
+    BatchForLeader,
+    BatchHead,
+    BatchMessage,
+    Message,
+    Piece,
+    WantPieces,
+    batch_head_id,
+)
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+
+__all__ = ["DISPERSING_WIRE_VERSION", "Dispersal"]
+
+DISPERSING_WIRE_VERSION: Final = 3
+_MIN_RELAYS: Final = 6
+_MIN_BATCH_BYTES: Final = 4_096
+_MAX_DIRECT_BYTES: Final = 262_144
+"""Up to this many bytes, the copies of all own pending batches are no load worth another message delay."""
+_MAX_DIRECT_FACTOR: Final = 3
+"""Nor are they up to this multiple of all makers' pending batches: then the makers share the load already."""
+_SUSPENSION_MS: Final = 30_000
+_MAX_SUSPENSION_MS: Final = 32 * _SUSPENSION_MS
+_GIVE_UP_TIMEOUTS: Final = 4
+"""View timeouts for which the maker's answer is awaited. It may stand behind a long queue."""
+_MAX_SENT: Final = 1_024
+_MAX_QUEUED: Final = 512
+"""Batches of one maker that are incomplete or wait for an earlier one. Together they hold ``lane_bytes`` at most."""
+_MAX_EARLY: Final = 128
+"""Pieces of one relay that wait for their heads."""
+_COPIES_PER_ITEM: Final = 8
+"""Forwarded copies of a piece that count as one item of the maker's rate limit."""
+
+
+@dataclass(slots=True)
+class _Sent:
+    """An own batch in pieces. ``askers``: by piece, the validators that have requested it."""
+
+    digest: bytes
+    relays: list[bytes]
+    sent_ms: int
+    askers: dict[int, set[bytes]] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class _Suspension:
+    since_ms: int = -1
+    until_ms: int = 0
+
+
+_NEVER_SUSPENDED: Final = _Suspension()
+
+
+@dataclass(slots=True)
+class _Assembly:
+    """A batch of which the head has come. At ``due_ms`` its missing pieces are requested, or it is dropped."""
+
+    id: bytes
+    maker: PeerSession
+    head: BatchHead
+    due_ms: int
+    is_overdue: bool = False
+    pieces: dict[int, bytes] = field(default_factory=dict)
+    requested: set[int] = field(default_factory=set)
+
+    def matches(self, index: int, data: bytes) -> bool:
+        head = self.head
+        return (
+            len(data) == min(BATCH_PIECE_BYTES, head.size_bytes - index * BATCH_PIECE_BYTES)
+            and sha256(data).digest() == head.hashes[32 * index : 32 * index + 32]
+        )
+
+
+_Whole = BatchMessage | BatchForLeader
+
+
+@dataclass(slots=True)
+class _Queue:
+    """One maker's batches by digest, in their order. The first is incomplete."""
+
+    batches: dict[bytes, _Assembly | _Whole] = field(default_factory=dict)
+    size_bytes: int = 0
+
+
+class Dispersal:
+    """One node as maker, relay and receiver. ``deliver`` gets each batch with its sender's key and its digest."""
+
+    def __init__(self, host: Host, deliver: Callable[[_Whole, bytes, bytes], None], *, is_enabled: bool) -> None:
+        self._host = host
+        self._node = host.node
+        self._key = host.node.keypair.public_key
+        self._deliver = deliver
+        self._is_enabled = is_enabled
+        self._turn = 0
+        self._sent: dict[bytes, _Sent] = {}
+        self._suspensions: dict[bytes, _Suspension] = {}
+        self._queues: dict[bytes, _Queue] = {}
+        self._assemblies: dict[bytes, _Assembly] = {}
+        self._early: dict[bytes, dict[tuple[bytes, int], bytes]] = {}
+        self._dropped = 0
+        self.due_ms: int | None = None
+
+    def speaks(self, session: PeerSession) -> bool:
+        """Return whether batches may travel in pieces over this session."""
+        return self._is_enabled and session.identity.wire_version >= DISPERSING_WIRE_VERSION
+
+    def _is_validator(self, key: bytes) -> bool:
+        return self._node.validators.signer_of(key) is not None
+
+    def take(self, session: PeerSession, message: Message) -> None:
+        """Handle a head, a piece or a request. Raise PeerFault for one that no honest node sends."""
+        match message:
+            case Piece():
+                self._take_piece(session, message)
+            case BatchHead():
+                self._take_head(session, message)
+            case WantPieces():
+                self._serve(session, message)
+
+    # --- the maker --------------------------------------------------------------------------------------------------
+
+    def sends(self, digest: bytes, data: bytes) -> bool:
+        """Send a new batch of this node to all peers, and return True; or return False if it should go whole."""
+        if len(data) < _MIN_BATCH_BYTES or len(self._node.validators) <= _MIN_RELAYS:
+            return False
+        host, pool, validators = self._host, self._node.pool, self._node.validators
+        receivers = {key: session for key, session in host.nodes.items() if self.speaks(session)}
+        able = [member.key for member in validators.members if member.key in receivers]
+        direct_bytes = pool.lane_bytes(self._key) * len(able)
+        is_loaded = direct_bytes > max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
+        if not is_loaded or len(able) < _MIN_RELAYS or not self._is_validator(self._key):
+            return False
+        pieces = [data[at : at + BATCH_PIECE_BYTES] for at in range(0, len(data), BATCH_PIECE_BYTES)]
+        relays = self._choose_relays(able, len(pieces))
+        names = b"".join([relay[:RELAY_NAME_BYTES] for relay in relays])
+        head = BatchHead(digest, len(data), names, b"".join([sha256(piece).digest() for piece in pieces]))
+        identifier, announcement = batch_head_id(self._key, head), head.encode()
+        if len(self._sent) >= _MAX_SENT:
+            del self._sent[next(iter(self._sent))]
+        self._sent[identifier] = _Sent(digest, relays, host.now_ms)
+        # The relays come first, since their pieces have the longer way.
+        host.put(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
+        for index, (relay, piece) in enumerate(zip(relays, pieces, strict=True)):
+            host.send(receivers[relay], Piece(identifier, index, piece), bulk=True)
+        if older := [session for key, session in host.nodes.items() if key not in receivers]:
+            whole = BatchMessage(data).encode()
+            host.put(*[Send(session.number, whole, True) for session in older])
+        return True
+
+    def _choose_relays(self, able: list[bytes], count: int) -> list[bytes]:
+        """Rotate over those that are not suspended. Half always serve: if more fail, the fault lies elsewhere."""
+        if self._suspensions:
+            until_ms = {key: self._suspensions.get(key, _NEVER_SUSPENDED).until_ms for key in able}
+            bound_ms = max(self._host.now_ms, sorted(until_ms.values())[len(able) // 2])
+            able = [key for key in able if until_ms[key] <= bound_ms]
+        self._turn += count
+        return [able[turn % len(able)] for turn in range(self._turn - count, self._turn)]
+
+    def _serve(self, session: PeerSession, request: WantPieces) -> None:
+        """A batch that is too old gets no answer, and the asker fetches it whole."""
+        sent, validators = self._sent.get(request.id), self._node.validators
+        if not self._host.may_ask(session, len(request.indexes)) or sent is None:
+            return
+        if any(index >= len(sent.relays) for index in request.indexes):
+            raise PeerFault("the peer requested a piece that its head does not list", code="bad_piece")
+        data = self._node.batch(sent.digest)
+        if data is None:
+            return
+        for index in request.indexes:
+            piece = data[index * BATCH_PIECE_BYTES : (index + 1) * BATCH_PIECE_BYTES]
+            self._host.send(session, Piece(request.id, index, piece), bulk=True)
+            if self._is_validator(session.key):
+                askers = sent.askers.setdefault(index, set())
+                askers.add(session.key)
+                if 3 * len(askers) > len(validators):
+                    self._suspend(sent.relays[index], sent.sent_ms)
+
+    def _suspend(self, relay: bytes, sent_ms: int) -> None:
+        last, now_ms = self._suspensions.get(relay, _NEVER_SUSPENDED), self._host.now_ms
+        if sent_ms <= last.since_ms:
+            return  # This piece was under way when the relay was suspended.
+        self._suspensions = {
+            key: it for key, it in self._suspensions.items() if now_ms < it.until_ms + _MAX_SUSPENSION_MS
+        }
+        is_repeated = relay in self._suspensions
+        duration_ms = min(2 * (last.until_ms - last.since_ms), _MAX_SUSPENSION_MS) if is_repeated else _SUSPENSION_MS
+        self._suspensions[relay] = _Suspension(now_ms, now_ms + duration_ms)
+        self._host.put(
+            Log("warning", "relay_suspended", (("peer", relay.hex()[:16]), ("seconds", duration_ms // 1_000)))
+        )
+
+    # --- relays and receivers ---------------------------------------------------------------------------------------
+
+    def _take_head(self, session: PeerSession, head: BatchHead) -> None:
+        host, parameters = self._host, self._node.parameters
+        if head.size_bytes > parameters.max_batch_bytes:
+            raise PeerFault(f"a head announces a batch of {head.size_bytes} bytes", code="too_large")
+        if not self._is_validator(session.key):  # It may be one in an epoch that this node has not reached.
+            self._report_drop(session.key, "unknown_maker")
+            return
+        queue = self._queues.setdefault(session.key, _Queue())
+        if head.digest in queue.batches:
+            raise PeerFault("a batch was announced twice", code="bad_head")
+        due_ms = host.now_ms + parameters.view_timeout_ms // 2
+        assembly = _Assembly(batch_head_id(session.key, head), session, head, due_ms)
+        self._assemblies[assembly.id] = queue.batches[head.digest] = assembly
+        queue.size_bytes += head.size_bytes
+        self.due_ms = min(self.due_ms or due_ms, due_ms)
+        connected = {key[:RELAY_NAME_BYTES]: key for key in (*host.nodes, self._key)}
+        unreachable, offenders = [], []
+        for index in range(head.pieces_count):
+            relay = connected.get(head.relay(index))
+            if relay is None:
+                unreachable.append(index)
+            elif relay in self._early and (data := self._early[relay].pop((assembly.id, index), None)) is not None:
+                if assembly.matches(index, data):
+                    assembly.pieces[index] = data
+                else:
+                    offenders.append(relay)
+        self._request(assembly, unreachable)
+        self._assemble(assembly)
+        self._release(session.key)
+        host.obey([Offence(relay, "bad_piece") for relay in dict.fromkeys(offenders)])
+
+    def _take_piece(self, session: PeerSession, piece: Piece) -> None:
+        assembly, index = self._assemblies.get(piece.id), piece.index
+        if len(piece.data) > BATCH_PIECE_BYTES or (assembly is not None and not assembly.matches(index, piece.data)):
+            raise PeerFault("a piece does not match its head", code="bad_piece")
+        if assembly is None:
+            self._keep_early(session, piece)
+        elif index not in assembly.pieces:
+            assembly.pieces[index] = piece.data
+            if session is assembly.maker and self._key.startswith(assembly.head.relay(index)):
+                self._forward(session, piece)
+            if self._assemble(assembly):
+                self._release(assembly.maker.key)
+
+    def _keep_early(self, session: PeerSession, piece: Piece) -> None:
+        """The piece has overtaken its head, or is a late copy. If it is evicted too soon, it is requested again."""
+        if self._is_validator(session.key):
+            early = self._early.setdefault(session.key, {})
+            early[piece.id, piece.index] = piece.data
+            if len(early) > _MAX_EARLY:
+                del early[next(iter(early))]
+
+    def _forward(self, maker: PeerSession, piece: Piece) -> None:
+        host = self._host
+        numbers = [each.number for each in host.nodes.values() if each is not maker and self.speaks(each)]
+        if host.may_ask(maker, len(numbers) // _COPIES_PER_ITEM):
+            payload = piece.encode()
+            host.put(*[Send(number, payload, True) for number in numbers])
+
+    def _request(self, assembly: _Assembly, indexes: Iterable[int]) -> None:
+        missing = tuple(index for index in indexes if index not in assembly.pieces and index not in assembly.requested)
+        if missing:
+            assembly.requested.update(missing)
+            self._host.send(assembly.maker, WantPieces(assembly.id, missing))
+
+    def _assemble(self, assembly: _Assembly) -> bool:
+        """Put the whole batch in its place in the queue, if all pieces are here."""
+        head, count = assembly.head, len(assembly.pieces)
+        if count < head.pieces_count:
+            return False
+        del self._assemblies[assembly.id]
+        data = b"".join([assembly.pieces[index] for index in range(count)])
+        self._queues[assembly.maker.key].batches[head.digest] = BatchMessage(data)
+        if likely_digest(data) != head.digest:
+            self._host.obey([Offence(assembly.maker.key, "bad_head")])
+        return True
+
+    # --- the order of a maker's batches -----------------------------------------------------------------------------
+
+    def holds_back(self, message: _Whole, sender: bytes, digest: bytes) -> bool:
+        """Return whether a whole batch has to wait for an earlier one of its sender. It is then delivered later."""
+        queue = self._queues.get(sender)
+        if queue is None or digest in queue.batches:
+            return False
+        queue.batches[digest] = message
+        queue.size_bytes += len(message.data)
+        self._release(sender)
+        return True
+
+    def _release(self, maker: bytes) -> None:
+        """Deliver the complete batches at the front of a queue. Drop incomplete ones there while it is too long."""
+        while (queue := self._queues.get(maker)) is not None:  # A delivery can end the maker's session.
+            if not queue.batches:
+                del self._queues[maker]
+                return
+            digest, first = next(iter(queue.batches.items()))
+            if not isinstance(first, _Assembly):
+                del queue.batches[digest]
+                queue.size_bytes -= len(first.data)
+                self._deliver(first, maker, digest)
+            elif len(queue.batches) > _MAX_QUEUED or queue.size_bytes > self._node.parameters.lane_bytes:
+                self._drop(first, "lane_full")
+            else:
+                return
+
+    def _drop(self, assembly: _Assembly, code: str) -> None:
+        queue = self._queues[assembly.maker.key]
+        del self._assemblies[assembly.id], queue.batches[assembly.head.digest]
+        queue.size_bytes -= assembly.head.size_bytes
+        self._report_drop(assembly.maker.key, code)
+
+    def _report_drop(self, maker: bytes, code: str) -> None:
+        self._dropped += 1
+        if self._dropped & (self._dropped - 1) == 0:
+            fields = (("maker", maker.hex()[:16]), ("code", code), ("dropped", self._dropped))
+            self._host.put(Log("warning", "pieces_dropped", fields))
+
+    # --- time and sessions ------------------------------------------------------------------------------------------
+
+    def fetch_due_ms(self, digest: bytes, hints: tuple[bytes, ...]) -> int:
+        """Return when to fetch a batch that a block names. ``hints`` are the peers that would be asked first.
+
+        A leader is only a little ahead of the others, unless it is the maker. If all of them fetched at once, its
+        uplink would carry every copy after all.
+        """
+        makers = [maker for maker, queue in self._queues.items() if digest in queue.batches]
+        if not makers:
+            return 0
+        quarters = 3 if hints and hints[0] in makers else 1
+        return self._host.now_ms + quarters * self._node.parameters.view_timeout_ms // 4
+
+    def look(self) -> None:
+        """Request overdue pieces, and drop the batches whose makers have not answered."""
+        now_ms = self._host.now_ms
+        if self.due_ms is None or now_ms < self.due_ms:
+            return
+        for assembly in [each for each in self._assemblies.values() if each.due_ms <= now_ms]:
+            if assembly.is_overdue:
+                self._drop(assembly, "no_answer")
+            else:
+                assembly.is_overdue = True
+                assembly.due_ms = now_ms + _GIVE_UP_TIMEOUTS * self._node.parameters.view_timeout_ms
+                self._request(assembly, range(assembly.head.pieces_count))
+        for maker in list(self._queues):
+            self._release(maker)
+        self.due_ms = min((assembly.due_ms for assembly in self._assemblies.values()), default=None)
+
+    def lost(self, key: bytes) -> None:
+        """Forget a peer's batches, which it sends again in its next session, and request the pieces that it owed."""
+        self._early.pop(key, None)
+        self._queues.pop(key, None)
+        for assembly in list(self._assemblies.values()):
+            head = assembly.head
+            if assembly.maker.key == key:
+                del self._assemblies[assembly.id]
+            else:
+                self._request(assembly, (at for at in range(head.pieces_count) if key.startswith(head.relay(at))))

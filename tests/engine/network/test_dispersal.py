@@ -1,0 +1,384 @@
+"""A busy maker's batches travel in pieces through the other validators, whatever some of those do."""
+
+import tracemalloc
+from collections import Counter
+from dataclasses import replace
+from hashlib import sha256
+
+import pytest
+
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, Identity, SessionOpened
+from p2pledger.primitives.chain.messages import (
+    BATCH_PIECE_BYTES,
+    BatchHead,
+    BatchMessage,
+    Piece,
+    WantBatches,
+    WantPieces,
+    batch_head_id,
+    decode_message,
+)
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from tests.engine.network.small_network import ACCOUNTS, CASH, CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
+
+PARAMETERS = Parameters(max_batch_bytes=65_536, max_transaction_bytes=2_048, lane_bytes=1_048_576)
+PATIENCE_MS = PARAMETERS.view_timeout_ms // 2
+BURST = 400
+"""Transfers that fill two batches."""
+MAKER = 0
+
+
+def network_of(size=10, *, old=(), found=True):
+    versions = {number: 2 if number in old else 3 for number in range(size)}
+    network = SmallNetwork(genesis_of(size, PARAMETERS), wire_versions=versions, delay_ms=4)
+    network.run(100)
+    if found:
+        network.found()
+        network.run(100)
+    return network
+
+
+def submit(network, count=BURST, maker=MAKER):
+    transfers = [network.transaction(Transfer(ACCOUNTS["A"], ACCOUNTS["B"], CASH, 1)) for _ in range(count)]
+    network.submit(maker, *transfers)
+    return transfers
+
+
+def assert_settled_in_order(network, transfers):
+    assert list(network.settled().items()) == [(SignedTransaction.decode(data).id, bytes(4)) for data in transfers]
+    network.heard.clear()
+
+
+def traffic(overheard, kind):
+    """The messages of one kind, each after its sender and its receiver."""
+    decoded = ((sender, receiver, decode_message(payload)) for sender, receiver, payload in overheard)
+    return [entry for entry in decoded if isinstance(entry[2], kind)]
+
+
+def relays_in(overheard):
+    return {sender for sender, _, _ in traffic(overheard, Piece)} - {MAKER}
+
+
+def endings(network):
+    return {(number, ending.session, ending.code) for number, ending in network.ended}
+
+
+def logged(network, event):
+    return [dict(log.fields) for _, log in network.logs if log.event == event]
+
+
+def drop_pieces(network, is_dropped):
+    network.is_dropped = lambda sender, receiver, payload: (
+        is_dropped(sender, receiver) and isinstance(decode_message(payload), Piece)
+    )
+
+
+def invented(data, relay, maker=MAKER, digest=bytes(32)):
+    """A head for any bytes, and its pieces."""
+    parts = [data[at : at + BATCH_PIECE_BYTES] for at in range(0, len(data), BATCH_PIECE_BYTES)]
+    hashes = b"".join(sha256(part).digest() for part in parts)
+    head = BatchHead(digest, len(data), NODE_KEYS[relay].public_key[:8] * len(parts), hashes)
+    identifier = batch_head_id(NODE_KEYS[maker].public_key, head)
+    return head, [Piece(identifier, index, part) for index, part in enumerate(parts)]
+
+
+# --- the choice of the path -------------------------------------------------------------------------------------------
+
+
+def test_the_validators_share_the_load_of_one_maker():
+    network = network_of()
+    overheard = network.overhear()
+    transfers = submit(network)
+    network.run(200)
+    assert_settled_in_order(network, transfers)
+    sent = Counter()
+    for sender, _, payload in overheard:
+        sent[sender] += len(payload)
+    assert max(sent.values()) < 2 * sum(map(len, transfers))
+    assert relays_in(overheard) == set(range(1, 10))
+    assert not traffic(overheard, BatchMessage | WantBatches | WantPieces)
+    assert len(network.roots()) == 1
+    network.run(2 * PATIENCE_MS)
+    assert network.is_quiet
+
+
+@pytest.mark.parametrize(("size", "count"), [(4, 2 * BURST), (6, 2 * BURST), (10, 1), (10, 80)])
+def test_small_networks_and_light_loads_keep_the_direct_path(size, count):
+    network = network_of(size)
+    overheard = network.overhear()
+    transfers = submit(network, count)
+    network.run(200)
+    assert_settled_in_order(network, transfers)
+    assert not traffic(overheard, BatchHead | Piece)
+
+
+def test_a_maker_with_a_small_share_of_the_load_sends_directly():
+    network = network_of()
+    for maker in (1, 2, 3):
+        submit(network, 250, maker)
+    network.is_dropped = lambda sender, receiver, payload: not isinstance(decode_message(payload), BatchHead | Piece)
+    network.run(50)
+    assert network.peers[MAKER].node.pool.open_bytes > 150_000
+    overheard = network.overhear()
+    submit(network, 200)
+    network.run(50)
+    assert len(traffic(overheard, BatchMessage)) == 9
+    assert not traffic(overheard, BatchHead)
+
+
+def test_older_nodes_get_whole_batches_and_no_new_message():
+    network = network_of(old=(3, 7))
+    overheard = network.overhear()
+    transfers = submit(network)
+    network.run(200)
+    assert_settled_in_order(network, transfers)
+    assert {receiver for _, receiver, _ in traffic(overheard, BatchMessage)} == {3, 7}
+    assert {receiver for _, receiver, _ in traffic(overheard, BatchHead | Piece)} == {1, 2, 4, 5, 6, 8, 9}
+    assert len(set(network.heights())) == 1
+
+
+def test_pieces_go_to_observers_but_not_through_them_and_never_to_clients():
+    network, observer, client = network_of(), 101, 102
+    for number in range(10):
+        network.step(number, SessionOpened(observer, Identity(b"o" * 32, OBSERVER, "observer", 3)))
+        network.step(number, SessionOpened(client, Identity(CLIENT_KEY.public_key, CLIENT, "client", 3)))
+    overheard = network.overhear()
+    submit(network)
+    network.run(30)
+    heads = [head for _, receiver, head in traffic(overheard, BatchHead) if receiver == observer]
+    senders = [sender for sender, receiver, _ in traffic(overheard, Piece) if receiver == observer]
+    assert len(senders) == sum(head.pieces_count for head in heads) > 0
+    assert MAKER not in senders
+    assert not [receiver for _, receiver, _ in overheard if receiver == client]
+
+
+# --- failures ---------------------------------------------------------------------------------------------------------
+
+
+def test_withholding_relays_are_suspended_for_longer_each_time():
+    network, faulty = network_of(), {2, 5, 8}
+    drop_pieces(network, lambda sender, receiver: sender in faulty)
+    for seconds in (30, 60):
+        transfers = submit(network)
+        network.run(PATIENCE_MS + 200)
+        assert_settled_in_order(network, transfers)
+        suspended = sorted((log["peer"], log["seconds"]) for log in logged(network, "relay_suspended"))
+        assert suspended == sorted((NODE_KEYS[number].public_key.hex()[:16], seconds) for number in faulty)
+        network.logs.clear()
+
+        overheard = network.overhear()
+        transfers = submit(network)
+        network.run(200)
+        assert_settled_in_order(network, transfers)
+        assert relays_in(overheard) == set(range(1, 10)) - faulty
+        network.run(1_000 * seconds)
+
+
+def test_a_third_of_the_validators_cannot_have_a_relay_suspended():
+    network = network_of()
+    drop_pieces(network, lambda sender, receiver: sender != MAKER and receiver in (2, 5, 8))
+    overheard = network.overhear()
+    submit(network)
+    network.run(2 * PATIENCE_MS)
+    assert {sender for sender, _, _ in traffic(overheard, WantPieces)} == {2, 5, 8}
+    assert not logged(network, "relay_suspended")
+    assert len(set(network.heights())) == 1
+
+
+def test_trades_settle_although_no_relay_forwards():
+    network = network_of()
+    drop_pieces(network, lambda sender, receiver: sender != MAKER)
+    for _ in range(2):
+        transfers = submit(network)
+        network.run(PATIENCE_MS + 200)
+        assert_settled_in_order(network, transfers)
+
+
+def test_a_whole_batch_does_not_overtake_one_in_pieces():
+    network = network_of()
+    drop_pieces(network, lambda sender, receiver: sender == 2)
+    transfers = submit(network)
+    network.run(50)
+    overheard = network.overhear()
+    transfers += submit(network, 1)
+    network.run(PATIENCE_MS + 200)
+    assert traffic(overheard, BatchMessage)
+    assert_settled_in_order(network, transfers)
+
+
+@pytest.mark.parametrize("delay_ms", [0, 6])
+def test_nobody_waits_for_a_relay_without_a_session(delay_ms):
+    """It crashes before the heads arrive, or after them."""
+    network = network_of()
+    leaders = {network.peers[0].node.validators.leader(network.peers[0].node.view + ahead) for ahead in range(4)}
+    signer_of = network.peers[0].node.validators.signer_of
+    relay = next(number for number in range(1, 10) if signer_of(NODE_KEYS[number].public_key) not in leaders)
+    drop_pieces(network, lambda sender, receiver: sender == relay)
+    overheard = network.overhear()
+    transfers = submit(network)
+    network.run(delay_ms)
+    network.crash(relay)
+    network.run(200)
+    assert traffic(overheard, WantPieces)
+    assert_settled_in_order(network, transfers)
+
+
+def test_a_node_that_gets_no_piece_fetches_the_batch_from_others():
+    network = network_of()
+    drop_pieces(network, lambda sender, receiver: receiver == 4 and sender != 1)
+    submit(network)
+    network.run(3 * PATIENCE_MS)
+    assert len(set(network.heights())) == len(network.roots()) == 1
+    network.run(10 * PATIENCE_MS)
+    assert {log["code"] for log in logged(network, "pieces_dropped")} == {"no_answer"}
+    assert network.is_quiet
+
+
+def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
+    network = network_of()
+
+    def delay(sender, receiver, payload):
+        if is_late := receiver == 4 and sender != MAKER and isinstance(decode_message(payload), Piece):
+            network.receive_later(100, receiver, sender, payload)
+        return is_late
+
+    network.is_dropped = delay
+    overheard = network.overhear()
+    submit(network)
+    network.run(PATIENCE_MS)
+    assert len(set(network.heights())) == 1
+    assert not traffic(overheard, WantBatches | WantPieces)
+
+
+# --- blame and bounds -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_early", [False, True])
+@pytest.mark.parametrize("change", [{"data": b"y" * BATCH_PIECE_BYTES}, {"data": b""}, {"data": bytes(9_000)}])
+def test_a_bad_piece_is_blamed_on_its_sender(change, is_early):
+    network = network_of(found=False)
+    head, pieces = invented(b"x" * 20_000, relay=2)
+    arrivals = [(MAKER, head), (2, replace(pieces[0], **change))]
+    for sender, message in reversed(arrivals) if is_early else arrivals:
+        network.receive(1, sender, message.encode())
+    assert endings(network) == {(1, 2, "bad_piece")}
+
+
+def test_pieces_may_overtake_their_heads():
+    network = network_of()
+
+    def delay(sender, receiver, payload):
+        if is_late := (sender, receiver) == (MAKER, 4):
+            network.receive_later(30, receiver, sender, payload)
+        return is_late
+
+    network.is_dropped = delay
+    overheard = network.overhear()
+    transfers = submit(network)
+    network.run(2 * PATIENCE_MS)
+    assert_settled_in_order(network, transfers)
+    assert not traffic(overheard, WantBatches | WantPieces)
+
+
+def test_a_maker_cannot_frame_a_relay():
+    network = network_of(found=False)
+    (one, pieces), (other, _) = invented(b"x" * 20_000, relay=2), invented(b"y" * 20_000, relay=2)
+    network.receive(1, MAKER, other.encode())
+    network.receive(2, MAKER, one.encode())
+    overheard = network.overhear()
+    for piece in (pieces[0], pieces[0], replace(pieces[1], data=b"y" * BATCH_PIECE_BYTES)):
+        network.receive(2, MAKER, piece.encode())
+    network.run(20)
+    assert [message for _, _, message in traffic(overheard, Piece)] == [pieces[0]] * 8
+    assert endings(network) == {(2, MAKER, "bad_piece")}
+
+
+def test_pieces_that_make_no_batch_are_blamed_on_the_maker():
+    network = network_of(found=False)
+    head, pieces = invented(b"x" * 20_000, relay=2)
+    for sender, message in [(MAKER, head), *((2, piece) for piece in pieces)]:
+        network.receive(1, sender, message.encode())
+    assert endings(network) == {(1, MAKER, "bad_head")}
+
+
+HEAD, PIECES = invented(b"x" * 20_000, relay=2)
+
+
+@pytest.mark.parametrize(
+    ("sender", "messages", "code"),
+    [
+        (MAKER, [HEAD, HEAD], "bad_head"),
+        (MAKER, [replace(HEAD, size_bytes=30_000)], "malformed"),
+        (MAKER, [replace(HEAD, relays=b"")], "malformed"),
+        (MAKER, [invented(bytes(PARAMETERS.max_batch_bytes + 1), relay=2)[0]], "too_large"),
+        (MAKER, [HEAD, replace(PIECES[0], index=3)], "bad_piece"),
+        (9, [HEAD], "wrong_role"),
+        (9, [PIECES[0]], "wrong_role"),
+        (9, [WantPieces(bytes(32), (0,))], "wrong_role"),
+    ],
+)
+def test_what_no_honest_node_sends_ends_the_session(sender, messages, code):
+    network = network_of(old=(9,), found=False)
+    for message in messages:
+        network.receive(1, sender, message.encode())
+    assert endings(network) == {(1, sender, code)}
+
+
+def test_a_request_beyond_the_last_piece_ends_the_session():
+    network = network_of()
+    overheard = network.overhear()
+    submit(network)
+    network.run(30)
+    network.receive(MAKER, 1, WantPieces(traffic(overheard, Piece)[0][2].id, (99,)).encode())
+    assert endings(network) == {(MAKER, 1, "bad_piece")}
+
+
+def flood_with_early_pieces(number):
+    return [Piece(sha256(b"%d" % number).digest(), at, bytes(BATCH_PIECE_BYTES)) for at in range(8)]
+
+
+def flood_with_incomplete_batches(number):
+    head, pieces = invented(bytes(PARAMETERS.max_batch_bytes), relay=2, digest=sha256(b"%d" % number).digest())
+    return [head, *pieces[1:]]
+
+
+def flood_with_tiny_heads(number):
+    return [invented(b"x", relay=2, digest=sha256(b"%d %d" % (number, at)).digest())[0] for at in range(20)]
+
+
+def flood_behind_an_incomplete_batch(number):
+    head, _ = invented(b"x", relay=2, digest=sha256(b"%d" % number).digest())
+    return [head, BatchMessage(b"\x92%060000d\xc4\x40" % number + bytes(64))]
+
+
+@pytest.mark.parametrize(
+    ("flood", "lanes"),
+    [
+        (flood_with_early_pieces, 1.2),
+        (flood_with_incomplete_batches, 1.2),
+        (flood_with_tiny_heads, 0.8),
+        (flood_behind_an_incomplete_batch, 2.2),  # Released batches fill another lane while they wait for their check.
+    ],
+)
+def test_a_validator_cannot_make_a_node_hold_memory_without_bound(flood, lanes):
+    network = network_of(found=False)
+    payloads = [message.encode() for number in range(100) for message in flood(number)]
+    tracemalloc.start()
+    try:
+        for payload in payloads:
+            network.receive(1, MAKER, payload)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < lanes * PARAMETERS.lane_bytes
+
+
+def test_an_observer_cannot_use_the_validators_as_relays():
+    network, observer = network_of(found=False), 101
+    network.step(2, SessionOpened(observer, Identity(b"o" * 32, OBSERVER, "observer", 3)))
+    overheard = network.overhear()
+    for message in (HEAD, replace(PIECES[0], id=batch_head_id(b"o" * 32, HEAD))):
+        network.receive(2, observer, message.encode())
+    assert not overheard
+    assert [log["code"] for log in logged(network, "pieces_dropped")] == ["unknown_maker"]
