@@ -1,7 +1,8 @@
 """One node from its directory to its end: store, snapshot, sockets and clock around one ``Peer``.
 
 ``serve`` opens the log of the node, then everything else, lets it run, and closes in the opposite order: the log tells
-how it ended. ``_opened`` has the start and the end of all but the sockets, and ``_Node.run`` those of the sockets.
+how it ended. ``opened_node`` has the start and the end of all but the sockets, and ``OpenNode.run`` those of the
+sockets. The simulator runs the former too, with ``start_storage_tasks`` and ``start_due_snapshot``.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ async def serve(
         journal.listeners.append(echo)
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
-        async with _opened(with_contacts(config), journal, clock, or_default(application), make_peer) as node:
+        async with opened_node(with_contacts(config), journal, clock, or_default(application), make_peer) as node:
             # From here on the contacts change, and the attendant says whom to call.
             with closing(Poller()) as poller:
                 await replace(node, config=config).run(poller, task_status)
@@ -141,7 +142,7 @@ def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | N
 
 
 @dataclass(frozen=True, slots=True)
-class _Node:
+class OpenNode:
     """Everything of a node that is open while it runs."""
 
     config: ServerConfig
@@ -183,8 +184,7 @@ class _Node:
             if not ready.is_set() and readiness.hears_enough and not peer.status().catching_up:
                 ready.set()
                 journal.write("info", "ready", (("height", peer.final_height),))
-            if self.snapshots.is_due(peer):
-                nursery.start_soon(self.snapshots.write, peer, self._prune, self._stored)
+            self.start_due_snapshot(nursery)
 
         def send(effect: Send) -> None:
             sessions.send(effect.session, effect.payload, bulk=effect.bulk)
@@ -252,12 +252,7 @@ class _Node:
             try:
                 await nursery.start(sessions.run)
                 nursery.start_soon(self._transfer, driver)
-                nursery.start_soon(self._rebuild_turns_when_wanted)
-                if self.store.knows_votes and not self.config.read_only:
-                    nursery.start_soon(self._note_votes)
-                if self.config.keep_blocks and self.store.anchor_height:
-                    self.snapshots.is_writing = True
-                    nursery.start_soon(self._prune_after_start)
+                self.start_storage_tasks(nursery)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
@@ -283,6 +278,20 @@ class _Node:
                 with trio.CancelScope(shield=True):
                     await sessions.stop()
             nursery.cancel_scope.cancel()
+
+    def start_storage_tasks(self, nursery: trio.Nursery) -> None:
+        """Start the tasks that need no sockets."""
+        nursery.start_soon(self._rebuild_turns_when_wanted)
+        if self.store.knows_votes and not self.config.read_only:
+            nursery.start_soon(self._note_votes)
+        if self.config.keep_blocks and self.store.anchor_height:
+            self.snapshots.is_writing = True
+            nursery.start_soon(self._prune_after_start)
+
+    def start_due_snapshot(self, nursery: trio.Nursery) -> None:
+        """Call it after the peer's steps."""
+        if self.snapshots.is_due(self.peer):
+            nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._stored)
 
     async def _transfer(self, driver: Driver) -> None:
         """Move the record log into the databases until the store closes. If that fails, ``stop_log`` reports why."""
@@ -341,9 +350,9 @@ class _Node:
 
 
 @asynccontextmanager
-async def _opened(
+async def opened_node(
     config: ServerConfig, journal: Journal, clock: Clock, application: Application[Any], make_peer: MakePeer | None
-) -> AsyncIterator[_Node]:
+) -> AsyncIterator[OpenNode]:
     """The node of a directory, with everything that was final when it last ended."""
     require_no_stop(config.directory)
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
@@ -408,7 +417,7 @@ async def _opened(
         writer.schedule = schedule
         tracer = _tracer(config, keypair) if config.trace else None
         try:
-            yield _Node(
+            yield OpenNode(
                 config,
                 application,
                 journal,

@@ -46,9 +46,9 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.topology import NodeLinks, Topology
 from p2pledger.lab.sim.disk import Disk
+from p2pledger.lab.sim.machine import INLINE_US
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.schedule import Schedule
-from p2pledger.lab.sim.world import INLINE_US
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Settled, Submit, Submitted, decode_message
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, Record, must_be_durable
