@@ -14,6 +14,7 @@ from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import Remote
 from p2pledger.client.api.client import CannotConnect, RequestFailed
 from p2pledger.cluster.status import status_of
+from p2pledger.engine.rpc.health import Health
 from p2pledger.primitives.errors import P2PLedgerError
 
 NO_ANSWER: Final = "no_answer"
@@ -22,27 +23,35 @@ _PATIENCE_S: Final = 5.0
 
 async def states_of(directory: Path) -> dict[str, tuple[str, str]]:
     """Return the state and its sentence by name, for each node that runs. One that hangs has ``NO_ANSWER``."""
-    states: dict[str, tuple[str, str]] = {}
-    silent = NO_ANSWER, f"it runs, and did not answer within {_PATIENCE_S:.0f} s"
+    return {name: state_of(health) for name, health in (await healths_of(directory)).items()}
+
+
+def state_of(health: Health | None) -> tuple[str, str]:
+    if health is None:
+        return NO_ANSWER, f"it runs, and did not answer within {_PATIENCE_S:.0f} s"
+    return health.state, health.sentence
+
+
+async def healths_of(directory: Path) -> dict[str, Health | None]:
+    """Return the health of each node that runs, by name; None for one that hangs."""
+    states: dict[str, Health | None] = {}
 
     async def ask(remote: Remote, name: str) -> None:
-        states[name] = silent
+        states[name] = None
         with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
             async with remote.connect(node=name) as client:
                 try:
-                    health = await health_of(client)
-                    states[name] = health.state, health.sentence
+                    states[name] = await health_of(client)
                 except RequestFailed:  # a node of an earlier version
                     del states[name]
 
     if is_institution(directory):
         institution = Institution.load(directory)
         if institution.card.has_node:
-            states[institution.card.name] = silent
+            states[institution.card.name] = None
             try:
                 with trio.move_on_after(_PATIENCE_S):
-                    health, _ = await status_of(institution, compare=False)
-                    states[institution.card.name] = health.state, health.sentence
+                    states[institution.card.name], _ = await status_of(institution, compare=False)
             except CannotConnect:
                 return {}
     elif (state := ClusterState.load(directory)) is not None and state.supervisor.is_alive:

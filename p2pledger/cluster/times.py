@@ -15,7 +15,7 @@ _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "m": 60_000, "h": 3_600_
 _PART: Final = rf"([0-9]{{1,15}}) ?({'|'.join(_UNITS_MS)}) ?"
 _MIN_DATE: Final = "1971-01-01"
 _MAX_DATE: Final = "2200-01-01"
-"""A clock never goes back, so a mistyped year must not reach the end of the calendar."""
+"""Ledger time never goes back, so a mistyped year must not reach the end of the calendar."""
 _MOMENTS: Final = "a date such as 2027-03-02, or a time such as 2027-03-02T17:00+08:00"
 
 

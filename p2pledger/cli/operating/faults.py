@@ -118,7 +118,7 @@ def skew(
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Skew a node's clock. It jumps forward, but moves back by running at half speed.
+    """Skew a node's clock. Under the chain engines it moves back only gradually.
 
     \b
     Examples: p2pledger cluster fault skew VENUE-A 400

@@ -224,12 +224,17 @@ def status(
     else:
         print(f"{institution.card.name} is {health.state.replace('_', ' ')}: {health.sentence}")
         print(f"height {health.height:,}, epoch {health.epoch:,}, state root {health.state_root}")
+        if health.release:
+            skew = "" if health.clock_skew_ms is None else f", clock skew {health.clock_skew_ms / 1_000:+,.3f} s"
+            print(f"release {health.release} (rules up to {health.rules}){skew}")
+        releases = {peer.name: f"{peer.release} (rules up to {peer.rules})" for peer in health.connected}
         if peers:
             shown = listing(
                 peers,
                 ("validator", lambda peer: peer.name),
                 ("address", lambda peer: peer.address),
                 ("region", lambda peer: peer.region),
+                ("release", lambda peer: releases.get(peer.name, "")),
                 (">height", lambda peer: "" if peer.height is None else f"{peer.height:,}"),
                 ("state root", lambda peer: peer.trouble or peer.root),
             )

@@ -20,7 +20,7 @@ from p2pledger.client.access.known_nodes import KnownNodes
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
 from p2pledger.client.api.queries import Questions
 from p2pledger.engine.directory.config import load_config, load_keypair
-from p2pledger.engine.rpc.health import Health
+from p2pledger.engine.rpc.health import Health, PeerHealth
 from p2pledger.engine.rpc.staleness import is_allowed
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -37,6 +37,8 @@ async def health_of(own_node: Questions) -> Health:
     [text] = await own_node.query("health")
     told = parse_json(str(text))
     told["unheard"] = tuple(told["unheard"])
+    peers = told.get("connected", ())
+    told["connected"] = tuple(PeerHealth(*(peer[item.name] for item in fields(PeerHealth))) for peer in peers)
     return Health(**{item.name: told[item.name] for item in fields(Health) if item.name in told})
 
 

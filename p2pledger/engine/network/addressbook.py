@@ -148,7 +148,7 @@ class Entry:
     """(bucket, place) in *new*."""
 
     def is_worthless(self, now_ms: int) -> bool:
-        if now_ms - self.called_ms < _MINUTE_MS and self.called_ms:
+        if 0 <= now_ms - self.called_ms < _MINUTE_MS and self.called_ms:
             return False
         if now_ms - max(self.heard_ms, self.met_ms) > _HORIZON_MS:
             return True
@@ -161,7 +161,7 @@ class Entry:
         if not self.failures:
             return True
         backoff_ms = min(_FIRST_BACKOFF_MS << min(self.failures - 1, 16), _LAST_BACKOFF_MS)
-        return now_ms - self.called_ms >= backoff_ms
+        return not 0 <= now_ms - self.called_ms < backoff_ms  # An earlier run may have stored a time in the future.
 
 
 _Table = dict[int, dict[int, Endpoint]]
@@ -214,7 +214,7 @@ class AddressBook:
             return False
         entry = self._entries.get(endpoint)
         if entry is not None:
-            entry.heard_ms = max(entry.heard_ms, now_ms)
+            entry.heard_ms = now_ms
             # A further place is the less likely the more there are: being told of often must not be worth much.
             if entry.is_tried or len(entry.places) >= _MOST_PLACES or self.chance(1 << len(entry.places)):
                 return True
@@ -316,7 +316,7 @@ class AddressBook:
         """The holder of a place in *tried* for which somebody waits: it is to be called before it may be displaced."""
         for holder in self._collisions.values():
             entry = self._entries[holder]
-            if entry.may_be_called(now_ms) and now_ms - entry.called_ms >= _MINUTE_MS:
+            if entry.may_be_called(now_ms) and not 0 <= now_ms - entry.called_ms < _MINUTE_MS:
                 return holder
         return None
 

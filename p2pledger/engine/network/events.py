@@ -87,6 +87,13 @@ class TimerFired(Event):
 
 
 @dataclass(frozen=True, slots=True)
+class ClockSet(Event):
+    """The machine's Unix time is ``now_ms + offset_ms`` from now on (``node/ledger_clock.py``). Simplex only."""
+
+    offset_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class Computed(Event):
     """The result of a ``Compute`` effect, by its number."""
 

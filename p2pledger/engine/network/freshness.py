@@ -55,7 +55,7 @@ _Claim = tuple[int, dict[bytes, int]]
 
 
 class Freshness:
-    """The confirmations of one node. Times are those of the node's clock, in milliseconds."""
+    """The confirmations of one node. Times are those of the node's steady clock, in milliseconds."""
 
     def __init__(self, host: Host) -> None:
         self._host, self._node = host, host.node
@@ -73,6 +73,7 @@ class Freshness:
         self._wanted_until_ms: float = -inf
         self._probed_ms: float = -inf
         self._trying_since_ms = 0
+        self._resumed_ms: float = -inf
         founders = [seat.key for seat in host.genesis.validators]
         self._producers = deque((founders[at % len(founders)] for at in range(_RECENT_BLOCKS)), _RECENT_BLOCKS)
         self._producers_height = 0
@@ -135,6 +136,12 @@ class Freshness:
         self._wanted_until_ms = self._host.now_ms + KEEP_MS
         if self.due_ms is None:
             self._host.has_news = True
+
+    def doubt(self) -> None:
+        """Require a new confirmation: the machine may have slept, and the steady clock does not count that time."""
+        self._resumed_ms = now_ms = self._host.now_ms
+        self.confirmed_ms = min(self.confirmed_ms, now_ms - MAX_AGE_MS - 1)
+        self.unopposed_ms = min(self.unopposed_ms, now_ms - MAX_AGE_MS - 1)
 
     def look(self) -> None:
         """Count the claims that the final height has reached, and probe if that is due."""
@@ -236,9 +243,10 @@ class Freshness:
             while claims and claims[0][0] <= final_height:
                 _merge(self._levels, {key: time_ms for key, time_ms in claims.pop(0)[1].items() if key in weights})
         self._claims = {sender: claims for sender, claims in self._claims.items() if claims}
-        self.confirmed_ms = max(self.confirmed_ms, _time_of(self._levels, weights, quorum))
+        levels = {key: time_ms for key, time_ms in self._levels.items() if time_ms >= self._resumed_ms}
+        self.confirmed_ms = max(self.confirmed_ms, _time_of(levels, weights, quorum))
         blocking = min(quorum, sum(weights.values()) - quorum + 1) if self._has_seats else quorum
-        self.unopposed_ms = max(self.unopposed_ms, _time_of(self._levels, weights, blocking))
+        self.unopposed_ms = max(self.unopposed_ms, _time_of(levels, weights, blocking))
 
 
 def _merge(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:

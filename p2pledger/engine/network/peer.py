@@ -36,6 +36,7 @@ from p2pledger.engine.network.discovery import Discovery
 from p2pledger.engine.network.dispersal import Dispersal
 from p2pledger.engine.network.effects import (
     OBSERVER,
+    ClockSet,
     Computed,
     DialFailed,
     Disconnect,
@@ -57,6 +58,7 @@ from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.gaps import Gaps
 from p2pledger.engine.network.heaviest import HeaviestTalk
 from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST, LastVotes
+from p2pledger.engine.network.peer_reports import PeerReports
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.engine.network.queries import (
     CHECK,
@@ -138,6 +140,7 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.responses.releases import RELEASE
 
 __all__ = ["Peer"]
 
@@ -239,6 +242,7 @@ class Peer:
         self._dispersal = Dispersal(self, self._take_batch, is_enabled=self._routes is not None and not degree)
         self._gaps = Gaps(self, self._talk)
         self.freshness = Freshness(self)
+        self.reports = PeerReports(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
         self._reads = Reads(self, self.freshness, self._respond, self._answer)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
@@ -357,6 +361,12 @@ class Peer:
                 self.obey(self.node.rules_read(signed, now_ms))
             case ProbeWanted():
                 self.freshness.probe()
+                for each in self.nodes.values():
+                    self.reports.ask(each)
+            case ClockSet(offset_ms):
+                if offset_ms > self.node.clock.offset_ms:
+                    self.freshness.doubt()
+                self.obey(self.node.set_clock(offset_ms, now_ms))
             case Started():
                 self.obey(self.node.start(now_ms))
         if more:
@@ -441,6 +451,7 @@ class Peer:
             self._relay.opened(session.key, is_dialled=is_dialled)
         node = self.node
         self.send(session, self.standing())
+        self.reports.ask(session)
         if self._last_votes is not None:
             self._last_votes.opened(session)
         for certificate in node.newest_certificates():
@@ -615,6 +626,8 @@ class Peer:
                 self.node.follow(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
                 self._answer(session, self._last_votes.answer(session, message))
+            case Query() if message.kind == RELEASE:
+                self._answer(session, self.reports.answer(message))
             case Query() if message.kind == RECENT:
                 self._stream_waits.take(session, message, size_bytes)
             case Query():
@@ -700,7 +713,7 @@ class Peer:
             case Answer() if message.request == REQUEST and self._last_votes is not None:
                 self._last_votes.take(session, message)
             case Answer():
-                if not self.freshness.takes(session, message):
+                if not (self.reports.takes(session, message) or self.freshness.takes(session, message)):
                     self._gaps.take(session, message)
             case Probe():
                 self.freshness.probed(session, message)

@@ -9,6 +9,7 @@ from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.rate_limits import Allowance
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.hashing import ZERO_HASH
+from p2pledger.primitives.responses.releases import NodeRelease
 
 __all__ = ["PeerSession"]
 
@@ -39,6 +40,11 @@ class PeerSession:
     """When it may be probed again, if it has not answered the last probe (``freshness.py``)."""
     last_vote: Vote | None = None
     """The last vote that it has sent, unchecked (``last_vote.py``)."""
+    release: NodeRelease | None = None
+    """The program that it runs (``peer_reports.py``)."""
+    release_asked_ms: int = 0
+    clock_offsets_ms: tuple[int, int] | None = None
+    """The bounds of its Unix time minus this node's steady clock."""
 
     @property
     def key(self) -> bytes:

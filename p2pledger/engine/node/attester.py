@@ -44,14 +44,17 @@ class Attester:
         self._samples_ms: deque[int] = deque(maxlen=_MOST_SAMPLES)
         self._attested_count = self._attested_ms = 0
 
-    def finalised(self, entry: Entry, now_ms: int) -> Candidate | None:
-        """Measures a block that is final and executed. Returns an attestation if one is due."""
+    def finalised(self, entry: Entry, now_ms: int, offset_ms: int = 0) -> Candidate | None:
+        """Measures a block that is final and executed. Returns an attestation if one is due.
+
+        ``offset_ms`` is Unix time minus ``now_ms``.
+        """
         assert entry.outcome is not None
         period, height = period_of(Books(entry.outcome.version)), entry.block.height
         if period.height != self._period:
             self._period, self._attested_count = period.height, 0
             self._samples_ms.clear()
-        is_over = now_ms >= period.time_ms + PERIOD_MS  # as most are that a node meets while it catches up
+        is_over = now_ms + offset_ms >= period.time_ms + PERIOD_MS  # as most are while a node catches up
         if is_over or height == period.height or not _has_business(entry.outcome):
             return None
         done_ms = now_ms if self._genesis.engine == "simplex" else entry.executed_ms

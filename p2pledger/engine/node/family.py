@@ -31,6 +31,7 @@ from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Chain, Entry
 from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.node.epochs import Epochs
+from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.outbox import Outbox
 from p2pledger.engine.node.reorganisation import Head
 from p2pledger.engine.node.rules import Rules
@@ -65,6 +66,8 @@ class Home(Protocol):
     def epochs(self) -> Epochs: ...
     @property
     def out(self) -> Outbox: ...
+    @property
+    def clock(self) -> LedgerClock: ...
     @property
     def rules(self) -> Rules: ...
     @property

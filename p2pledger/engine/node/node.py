@@ -46,6 +46,7 @@ from p2pledger.engine.node.family import Family
 from p2pledger.engine.node.followers import Followers
 from p2pledger.engine.node.heaviest import Heaviest
 from p2pledger.engine.node.intake import Intake
+from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.mempool import Mempool
 from p2pledger.engine.node.outbox import NodeEffect, Outbox
 from p2pledger.engine.node.proposal_counts import ProposalCounts
@@ -109,6 +110,7 @@ class Node:
         self.head = Head(self.chain)
         """The chain that this node follows, and the last reorganisations."""
         self.out = Outbox()
+        self.clock = LedgerClock()
         self.recent = RecentStreams(self.application, self.out, self.final_block)
         self.has_news = False
         """Something has happened from which more may follow: ``proceed`` is wanted."""
@@ -133,8 +135,9 @@ class Node:
         self._intake = Intake(self, self._family, recovery, urgent)
         self.pool = self._intake.pool
         self._followers = Followers(self.parameters, self._intake.desk, self.pool, self.chain)
+        builders = self._family.builders
         self._proposals = Proposals(
-            genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, self._family.builders, urgent
+            genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, builders, urgent, self.clock
         )
         self.proposal_counts = ProposalCounts(self, self._family, self._intake.lacks, self._intake.has_own_unordered)
         self._reports = Reports(genesis, keypair)
@@ -250,8 +253,8 @@ class Node:
         """When ``tick`` is due."""
         times = [self._engine_timer_ms, self._build_timer_ms, *self._intake.timers_ms()]
         due_ms = self._next_due_ms(self._family.tip)
-        if due_ms is not None and due_ms > self.out.now_ms:
-            times.append(due_ms)  # later it is unfinished work, which has timers of its own
+        if due_ms is not None and (at_ms := self.clock.reaches_ms(self._family.tip, due_ms)) > self.out.now_ms:
+            times.append(at_ms)  # later it is unfinished work, which has timers of its own
         return min((time for time in times if time is not None), default=None)
 
     def may_pass_on(self, batch: bytes) -> bool | None:
@@ -317,10 +320,20 @@ class Node:
     def start(self, now_ms: int) -> list[NodeEffect]:
         """Once, before all else."""
         self._begin(now_ms)
-        self.proposal_counts.since_ms = now_ms
+        self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
+        if isinstance(self._family, Voting):
+            self.clock.count_from_blocks(now_ms)
         if not self.rules.stops(self.chain.root):
             self._intake.start()
             self._engine_did(self._family.engine.start(now_ms))
+        return self.out.take()
+
+    def set_clock(self, offset_ms: int, now_ms: int) -> list[NodeEffect]:
+        """The machine's Unix time is ``now_ms + offset_ms`` from now on."""
+        self._begin(now_ms)
+        step_ms, self.clock.offset_ms = offset_ms - self.clock.offset_ms, offset_ms
+        self.proposal_counts.since_ms = max(0, self.proposal_counts.since_ms + step_ms)
+        self.out.log("info", "clock_set", ("step_ms", step_ms))
         return self.out.take()
 
     def rules_read(self, signed: ActivateRules, now_ms: int) -> list[NodeEffect]:
@@ -519,7 +532,7 @@ class Node:
         self._build = None
         self._build_timer_ms = None
         past_ms = None if build.time_ms else self._skipped_time_ms(parent)  # A slot fixes its block's time.
-        time_ms = self.out.now_ms if past_ms is None else past_ms
+        time_ms = self.clock.time_ms(parent, self.out.now_ms) if past_ms is None else past_ms
         block = self._proposals.build(
             build, parent, self.validators, time_ms, is_needed=is_needed, is_empty=past_ms is not None
         )
@@ -652,7 +665,7 @@ class Node:
         self.recent.finalised(block, self.certified[0].version, outcome, batches)
         self._intake.finalised(entry)
         self._adopt_parameters()
-        if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms)):
+        if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms, self.clock.offset_ms)):
             self._intake.hand_in(attestation)
         if block.height % _FORGET_EVERY == 0:
             self._intake.forget()
@@ -774,12 +787,12 @@ class Node:
         if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
             return None
         time_ms = self._skipped.block_time_ms(self.application, parent.outcome.version, header.height, header.time_ms)
-        return time_ms if time_ms is not None and time_ms <= self.out.now_ms else None
+        return time_ms if time_ms is not None and time_ms <= self.clock.time_ms(parent, self.out.now_ms) else None
 
     def _is_due(self, tip: Entry) -> bool:
         """Whether a child of this block has scheduled tasks to run, so that it is needed even without batches."""
         due_ms = self._next_due_ms(tip)
-        return due_ms is not None and due_ms <= self.out.now_ms
+        return due_ms is not None and due_ms <= self.clock.time_ms(tip, self.out.now_ms)
 
     def _change_waits(self, entry: Entry) -> bool:
         """Whether other validators or other rules are to come with a later epoch: then it has to be reached."""

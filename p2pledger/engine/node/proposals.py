@@ -6,7 +6,7 @@ nobody wants it any more.
 
     not_admitted            who found the work has no seat in a network that is not public
     old_height              at or below the final block (where nobody votes the chain has let it go then)
-    time_ahead              further in the future than clocks may differ
+    time_ahead              further in the future than clocks may differ (``ledger_clock.py``)
     time_not_after_parent
     foreign_state_root      the roots are not those of the parent's execution here
     foreign_rules           its rules version is not the one in force there (``rules.py``)
@@ -34,6 +34,7 @@ from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.flow_control import BlockRoom
+from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.outbox import Outbox
 from p2pledger.engine.node.priority import choose
 from p2pledger.engine.node.retention import retention_of
@@ -105,6 +106,7 @@ class Proposals:
         rules: Rules | None = None,
         builders: Callable[[bytes], Iterable[bytes]] = lambda block_id: (),
         urgent: frozenset[int] = frozenset(),
+        clock: LedgerClock | None = None,
     ) -> None:
         """``key`` is the own node key (32 bytes), the proposer of what is built here. ``builders``: who has built on a
         block that is not accepted yet."""
@@ -118,6 +120,7 @@ class Proposals:
         self._rules = rules or Rules(Chainspec.of(genesis), Outbox())
         self._builders = builders
         self._urgent = urgent
+        self._clock = clock or LedgerClock()
         self._has_epochs = not Epochs(genesis).is_endless
         """Whether headers name epochs, or only heights do."""
         parameters = genesis.parameters
@@ -184,9 +187,9 @@ class Proposals:
             return Verdict(block, "not_admitted")
         if block.height <= self._chain.root.block.height:
             return Verdict(block, "old_height")
-        if header.time_ms > now_ms + self._parameters.max_drift_ms:
-            return Verdict(block, "time_ahead")
         parent = self._chain.get(header.parent)
+        if self._clock.is_ahead(header.time_ms, parent, now_ms, self._parameters.max_drift_ms):
+            return Verdict(block, "time_ahead")
         if parent is None or parent.outcome is None:
             return Verdict(block, None)
         if header.time_ms <= parent.block.header.time_ms:

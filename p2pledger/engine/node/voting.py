@@ -142,9 +142,10 @@ class Voting(Family):
     @property
     def batch_wanted_ms(self) -> int:
         """No leader builds the next block before the interval has passed."""
-        begun_ms = min(self.tip.block.header.time_ms, self._tip_ms)
+        offset_ms = self._home.clock.offset_ms
+        begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_ms)
         if (proposed := self.engine.proposed) is not None and (entry := self._chain.get(proposed.id)) is not None:
-            begun_ms = max(begun_ms, min(proposed.header.time_ms, entry.seen_ms))
+            begun_ms = max(begun_ms, min(proposed.header.time_ms - offset_ms, entry.seen_ms))
         return begun_ms + self._interval_ms - min(_UNDER_WAY_MS, self._interval_ms // 2)
 
     @property
@@ -167,7 +168,7 @@ class Voting(Family):
         parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
         if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:
             pause_ms = max(pause_ms, self._empty_pause_ms)
-        return min(parent_ms, asked_ms) + pause_ms
+        return min(parent_ms - self._home.clock.offset_ms, asked_ms) + pause_ms
 
     def adopt(self, parameters: Parameters) -> None:
         self._interval_ms = parameters.block_interval_ms

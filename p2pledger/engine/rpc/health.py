@@ -22,8 +22,27 @@ STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", 
 
 
 @dataclass(frozen=True, slots=True)
+class PeerHealth:
+    """A connected node, as it describes itself. ``rules``: the newest rules version that it can run.
+
+    ``clock_offset_ms``: its clock minus that of the reporting node; None if its release does not tell its time.
+    """
+
+    name: str
+    key: str
+    release: str
+    rules: int
+    clock_offset_ms: int | None
+
+
+@dataclass(frozen=True, slots=True)
 class Health:
-    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent."""
+    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent.
+
+    ``clock_skew_ms``: the machine's clock minus the median of the other validators' clocks, if any is known.
+    ``ledger_ahead_ms``: by how much the newest final block is ahead of the machine's clock. ``clock_problem``: a
+    sentence if either exceeds ``max_drift_ms``. Older releases report none of the fields that have defaults.
+    """
 
     state: str
     sentence: str
@@ -36,6 +55,12 @@ class Health:
     takes_submissions: bool
     signer: str = ""
     """``available`` or ``away`` if the node key is held by an external signer."""
+    release: str = ""
+    rules: int = 0
+    clock_skew_ms: int | None = None
+    ledger_ahead_ms: int = 0
+    clock_problem: str = ""
+    connected: tuple[PeerHealth, ...] = ()
 
     @property
     def is_healthy(self) -> bool:

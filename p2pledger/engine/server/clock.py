@@ -1,43 +1,68 @@
-"""The node's clock: Unix time in milliseconds that never goes back."""
+"""The node's clock, in milliseconds that never go back."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 import trio
 
+from p2pledger.engine.network.effects import ClockSet
+
 __all__ = ["Clock"]
 
 _NOTICED_MS: Final = 100
-"""Differences from the machine's time that are made good: those that it does not wear off itself, but jumps by (NTP
-from 128 ms on, a leap second). Smaller ones arise between two looks at two clocks."""
+"""The smallest step of the machine's clock that counts. NTP steps it from 128 ms on, and so does a leap second. Smaller
+differences arise between the readings of two clocks."""
 
 
 class Clock:
-    """Runs with Trio's monotonic clock, and keeps to the machine's time.
+    """Starts at the machine's Unix time, and runs with Trio's monotonic clock.
 
-    When the machine's time jumps ahead, it follows: a laptop that slept must not refuse the blocks of those who were
-    awake. When the machine's time is set back, it loses its surplus by running at half speed: a clock that was wrong at
-    the start, or a leap second, must not count for ever.
+    Under Simplex it does nothing else (``keep_steady``), and ``change`` reports when the machine's clock has been set
+    (``node/ledger_clock.py``). The chain engines count slots by this one clock. For them it follows the machine's time:
+    at once when that jumps ahead, and at half speed when that is set back.
 
-    ``skew`` makes it wrong, for whoever wants to see what a wrong clock does; ``reach`` lets it go on from a time that
-    the ledger knows already.
+    ``skew`` falsifies the machine's time, for fault injection and for development clusters.
     """
 
-    __slots__ = ("_base_ms", "_is_losing", "_looked_ms", "_skew_ms", "_unix_time")
+    __slots__ = ("_base_ms", "_is_losing", "_is_steady", "_looked_ms", "_offset_ms", "_skew_ms", "_unix_time")
 
     def __init__(self, unix_time: Callable[[], float] = time.time) -> None:
         self._unix_time = unix_time
         self._looked_ms = trio.current_time() * 1_000
         self._base_ms = unix_time() * 1_000 - self._looked_ms
         self._skew_ms = 0.0
-        self._is_losing = False
+        self._is_losing = self._is_steady = False
+        self._offset_ms: float = 0
+        """The offset that ``change`` has reported last."""
+
+    def keep_steady(self) -> None:
+        """Stop following the machine's time."""
+        self._is_steady = True
+
+    def change(self) -> ClockSet | None:
+        """Return the event for the peer, if the machine's clock has been set since the last one."""
+        if not self._is_steady:
+            return None
+        for _ in range(2):  # The process may have lost the processor between reading the two clocks.
+            offset_ms = round(self._unix_time() * 1_000 + self._skew_ms - self.exact_ms())
+            if abs(offset_ms - self._offset_ms) <= _NOTICED_MS:
+                return None
+        self._offset_ms = offset_ms
+        return ClockSet(offset_ms)
+
+    def unix_ms(self) -> int:
+        """Return the time that the node takes for Unix time."""
+        return int(self._unix_time() * 1_000 + self._skew_ms) if self._is_steady else self.now_ms()
 
     def exact_ms(self) -> float:
         running_ms = trio.current_time() * 1_000
         now_ms = self._base_ms + running_ms
+        if self._is_steady:
+            return now_ms
         surplus_ms = now_ms - self._unix_time() * 1_000 - self._skew_ms
         change_ms = 0.0
         if surplus_ms < -_NOTICED_MS:
@@ -60,10 +85,13 @@ class Clock:
         self.exact_ms()
         self._skew_ms = skew_ms
         self._is_losing = True
+        self._offset_ms = inf  # Even a small skew is reported.
         self.reach(self._unix_time() * 1_000 + skew_ms)
 
     def reach(self, time_ms: float) -> float:
-        """Be at this time at least, and go on from it; by how much it was behind."""
+        """Return by how much it is behind this time. Unless it is steady, it goes on from there."""
+        if self._is_steady:
+            return max(0.0, time_ms - self.unix_ms())
         missing_ms = max(0.0, time_ms - self.exact_ms())
         self._base_ms += missing_ms
         return missing_ms

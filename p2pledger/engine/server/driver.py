@@ -331,7 +331,7 @@ class Driver:
         inbox, steps = self._inbox, self.steps
         self._began_s, self._began_cpu_s = perf_counter(), thread_time()
         self._read()
-        now_ms = self._clock.now_ms()
+        now_ms = self._now_ms()
         if self._timer_ms is not None and now_ms >= self._timer_ms:
             self._timer_ms = None
             self._put_first(TimerFired())
@@ -339,12 +339,19 @@ class Driver:
             return
         has_time = self._step_inbox(now_ms)
         while has_time and self._read():
-            has_time = self._step_inbox(self._clock.now_ms()) and not self._is_long()
+            has_time = self._step_inbox(self._now_ms()) and not self._is_long()
         while self._halt is None:
-            self._obey(self._look_around(self._clock.now_ms()), _LATER)
+            self._obey(self._look_around(self._now_ms()), _LATER)
             if not (inbox and has_time) or self._halt is not None:
                 return
-            has_time = self._step_inbox(self._clock.now_ms())
+            has_time = self._step_inbox(self._now_ms())
+
+    def _now_ms(self) -> int:
+        """Read the clock, and tell the peer first if the machine's clock has been set. Nothing precedes ``Started``."""
+        now_ms = self._clock.now_ms()
+        if self.steps and (change := self._clock.change()) is not None:
+            self._step(change, now_ms)
+        return now_ms
 
     def _read(self) -> bool:
         """Read the ready sockets if the inbox has room, answer checks, and accept the work of threads.
@@ -369,7 +376,7 @@ class Driver:
 
     def _answer_checks(self) -> None:
         checks, self._checks = self._checks, []
-        now_ms = self._clock.now_ms()
+        now_ms = self._now_ms()
         for event in checks:
             self._step(event, now_ms)
         for session in {event.session for event in checks}:
@@ -382,7 +389,7 @@ class Driver:
         while inbox:
             if perf_counter() >= self._next_read_s:
                 self._read()
-                now_ms = self._clock.now_ms()
+                now_ms = self._now_ms()
             event = inbox.popleft()
             self._inbox_bytes -= _EVENT_BYTES
             if isinstance(event, Received):

@@ -8,12 +8,14 @@ from typing import Final
 
 import trio
 
+from p2pledger import __version__
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.peer import Peer
-from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health
+from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health, PeerHealth
 from p2pledger.engine.server.heartbeat import Heartbeat, Silence
 from p2pledger.engine.server.readiness import AGREEING, hears_enough
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 
 __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
@@ -77,9 +79,11 @@ class Monitor:
         if node.keypair.trouble:
             away = f"{SIGNER_AWAY} ({node.keypair.trouble})"
             state, sentence = ("observing", away) if state == "voting" else (state, f"{sentence}; {away}")
+        skew_ms, ahead_ms = peer.reports.skew_ms(), self._ledger_ahead_ms()
+        clock_problem = _clock_problem(skew_ms or 0, ahead_ms, node.parameters.max_drift_ms)
         return Health(
             state,
-            sentence,
+            f"{sentence}; {clock_problem}" if clock_problem else sentence,
             height=node.final_height,
             network_height=network_height,
             state_root=node.final_outcome.state_root.hex(),
@@ -88,7 +92,29 @@ class Monitor:
             unheard=unheard,
             takes_submissions=node.takes_submissions,
             signer=signer,
+            release=__version__,
+            rules=NEWEST_RULES,
+            clock_skew_ms=skew_ms,
+            ledger_ahead_ms=ahead_ms,
+            clock_problem=clock_problem,
+            connected=self._connected(),
         )
+
+    def _ledger_ahead_ms(self) -> int:
+        node = self._peer.node
+        return max(0, node.final_block.header.time_ms - self._peer.now_ms - node.clock.offset_ms)
+
+    def _connected(self) -> tuple[PeerHealth, ...]:
+        """A seat's name wins over the one that a peer gives itself."""
+        peer, names = self._peer, {seat.key: seat.name for seat in self._peer.node.validators.members}
+        lines = [
+            PeerHealth(
+                names.get(key, each.identity.name), key.hex(), told.version, told.rules, peer.reports.offset_ms(each)
+            )
+            for key, each in peer.nodes.items()
+            if (told := each.release) is not None
+        ]
+        return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
 
     def _judge(
         self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: Silence
@@ -151,3 +177,11 @@ class Monitor:
         if self._stuck is None or self._stuck[0] != self._peer.final_height:
             self._stuck = self._peer.final_height, trio.current_time()
         return trio.current_time() - self._stuck[1]
+
+
+def _clock_problem(skew_ms: int, ledger_ahead_ms: int, max_drift_ms: int) -> str:
+    """The sentence has no measured figure, since each change of it is logged."""
+    limit = f"more than {max_drift_ms / 1_000:g} s"
+    if abs(skew_ms) > max_drift_ms:
+        return f"its clock is {limit} {'ahead of' if skew_ms > 0 else 'behind'} those of its peers"
+    return f"the ledger's time is {limit} ahead of its clock" if ledger_ahead_ms > max_drift_ms else ""

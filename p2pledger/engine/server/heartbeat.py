@@ -57,7 +57,7 @@ class Heartbeat:
         self._marks: deque[_Mark] = deque()
 
     async def run(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
-        """Until it is cancelled. ``probe`` steps the peer with ``ProbeWanted``; ``now_ms`` is the node's clock."""
+        """Until it is cancelled. ``probe`` steps the peer with ``ProbeWanted``; ``now_ms`` is the peer's clock."""
         peer, marks, is_failing = self._peer, self._marks, False
         while True:
             await trio.sleep(_RETRY_S if is_failing else BEAT_S)

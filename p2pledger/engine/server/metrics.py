@@ -94,6 +94,14 @@ def exposition(sample: Sample) -> str:
     add("view", "View or slot of the engine.", status.view)
     add("epoch", "Present epoch.", health.epoch)
     add("rules_version", "Rules version of its newest final block.", header.protocol_version)
+    peers = [({"peer": peer.name, "key": peer.key[:16]}, peer) for peer in health.connected]
+    rules = {_labels(**who, release=peer.release): peer.rules for who, peer in peers}
+    add("peer_rules_version", "Newest rules version that each connected node can run.", rules)
+    offsets = {_labels(**who): ms / 1_000 for who, peer in peers if (ms := peer.clock_offset_ms) is not None}
+    add("peer_clock_offset_seconds", "Each connected node's clock minus this node's.", offsets)
+    skew = {} if health.clock_skew_ms is None else {"": health.clock_skew_ms / 1_000}
+    add("clock_skew_seconds", "This node's clock minus the median of the other validators' clocks.", skew)
+    add("ledger_ahead_seconds", "Lead of the newest final block over its clock.", health.ledger_ahead_ms / 1_000)
     add("validators", "Validators of this epoch.", health.validators)
     add("validators_unheard", "Other validators that are not connected, or silent.", len(health.unheard))
     add(

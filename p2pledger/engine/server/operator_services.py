@@ -51,6 +51,7 @@ class Attendant:
             damage=lambda: self._scrubber.progress.findings,
         )
         journal.listeners.append(self._monitor.heard)
+        peer.reports.asks = True
         peer.node.is_read_only = config.read_only
         peer.node.mempool.capacity_bytes = config.mempool_bytes
         peer.is_introduced = self._exchange.is_introduced
@@ -76,7 +77,7 @@ class Attendant:
     async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
         """Start the heartbeat, the check for damage, the log of memory and disk, and what the settings ask for."""
         server.health = self._monitor.health
-        nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.now_ms)
+        nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.steady_ms)
         nursery.start_soon(self._monitor.watch)
         nursery.start_soon(self._scrubber.run, self._journal)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)

@@ -150,7 +150,11 @@ class RunningServer:
         await self._driver.deliver([ProbeWanted()])
 
     def now_ms(self) -> int:
-        """The time of the node's clock."""
+        """The Unix time of the node's clock."""
+        return self._clock.unix_ms()
+
+    def steady_ms(self) -> int:
+        """The time with which the peer is stepped."""
         return self._clock.now_ms()
 
     async def wait_ready(self) -> int:

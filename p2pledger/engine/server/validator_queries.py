@@ -29,7 +29,7 @@ from p2pledger.engine.server.readiness import AGREEING
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.chain.validators import faulty_of
-from p2pledger.primitives.codec import Value
+from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 
 __all__ = ["Exchange", "root_after", "with_contacts"]
@@ -115,7 +115,12 @@ class Exchange:
     def _learn(self, told: tuple[Value, ...]) -> None:
         names = {seat.key: seat.name for seat in self._peer.node.validators.members}
         for contact in map(Contact.decode, told[:_MOST_TOLD]):
-            if contact.key != self._key and self.contacts.by_key.get(contact.key) != contact:
+            if contact.key == self._key:
+                # Peers keep the contact with the latest time, and an earlier run may have had a wrong clock.
+                own = self.contacts.by_key[self._key] if self._own else contact
+                if own.time_ms < contact.time_ms < U64_MAX and contact.is_signed(self._network_id):
+                    self._unsigned = replace(own, time_ms=contact.time_ms + 1, signature=b"")
+            elif self.contacts.by_key.get(contact.key) != contact:
                 is_posing = names.get(contact.key, contact.name) != contact.name and contact.name in names.values()
                 if self._counts(contact.key) and not is_posing:
                     self.contacts.learn(contact, self._network_id)

@@ -1,4 +1,4 @@
-"""The checks of ``node doctor`` on the nodes of a directory: safety stops, damage, snapshots, exports and health."""
+"""The checks of ``node doctor`` on the nodes of a directory: safety stops, damage, snapshots, health and clocks."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.directory import is_institution
-from p2pledger.cluster.node_health import NO_ANSWER, states_of
+from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import LOG_FILE, SNAPSHOTS_FOLDER, load_config
-from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY
+from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, Health
 from p2pledger.engine.server.journal import last_sentence, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, Progress
@@ -28,6 +28,8 @@ _MAX_SHOWN: Final = 4
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
 _STATES_ADVICE: Final = "docs/operating/monitoring.md explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
+_CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
+_NOTABLE_MS: Final = 500
 _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow docs/operating/disaster-recovery.md"
 
 
@@ -81,11 +83,51 @@ def _idle_holds(folder: Path) -> list[Hold]:
 
 def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
     try:
-        states = trio.run(states_of, directory)
+        healths = trio.run(healths_of, directory)
     except P2PLedgerError as error:
         if error.code == "not_joined":
             return []
         return [_check("health", True, f"unknown: {error.what}", error.hint, warning=True)]
+    answered = {name: health for name, health in healths.items() if health is not None}
+    states = {name: state_of(health) for name, health in healths.items()}
+    return _state_check(directory, folders, states) + _skew_check(answered) + _release_check(answered)
+
+
+def _skew_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
+    """Fail for a clock of this directory's nodes, and warn of a peer's."""
+    found = []
+    for name, health in healths.items():
+        if abs(skew_ms := health.clock_skew_ms or 0) >= _NOTABLE_MS:
+            found.append(f"{name} is {_offset(skew_ms)} its peers")
+        else:
+            peers = [(peer.name, peer.clock_offset_ms or 0) for peer in health.connected if peer.name not in healths]
+            found += [f"{peer} is {_offset(ms)} {name}" for peer, ms in peers if abs(ms) >= _NOTABLE_MS]
+        if health.clock_problem and health.ledger_ahead_ms >= _NOTABLE_MS:
+            found.append(f"the ledger is {_offset(health.ledger_ahead_ms)} {name}")
+    is_ok = not any(health.clock_problem for health in healths.values())
+    if found or not is_ok:
+        return [_check("clock skew", is_ok, _joined(found), _CLOCK_ADVICE, warning=is_ok)]
+    skews = [abs(health.clock_skew_ms) for health in healths.values() if health.clock_skew_ms is not None]
+    return [_check("clock skew", True, f"{max(skews)} ms against the peers")] if skews else []
+
+
+def _offset(offset_ms: int) -> str:
+    return f"{abs(offset_ms) / 1_000:,.1f} s {'ahead of' if offset_ms > 0 else 'behind'}"
+
+
+def _release_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
+    known = {peer.name: (peer.rules, peer.release) for health in healths.values() for peer in health.connected}
+    known |= {name: (health.rules, health.release) for name, health in healths.items() if health.release}
+    found = [
+        f"{release} (rules up to {rules}): {_joined(sorted(x for x in known if known[x] == (rules, release)), ', ')}"
+        for rules, release in sorted(set(known.values()))
+    ]
+    is_mixed = len({rules for rules, _ in known.values()}) > 1
+    advice = "upgrade every node before you activate newer rules" * is_mixed
+    return [_check("releases", True, _joined(found), advice, warning=is_mixed)] if known else []
+
+
+def _state_check(directory: Path, folders: list[Path], states: dict[str, tuple[str, str]]) -> list[dict[str, Any]]:
     if not states and is_institution(directory) and (last := last_sentence(folders[0] / LOG_FILE)):
         found = f"{folders[0].name} does not listen; its log ends with {last}"
         return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]

@@ -111,9 +111,9 @@ class Outbound:
         chunk, first, now_ms, has_transient = bytearray(), self._next, self._clock.utc_ms(), False
         for stored in self._log.messages(first, last):
             has_transient |= stored.type in self._gap_filled
-            # After a long wait the first SendingTime would be refused as inaccurate.
+            # After a long wait, or a correction of the clock, the first SendingTime would be refused as inaccurate.
             raw = self._frame(stored)
-            chunk += self._again(raw) if now_ms - stored.time_ms > _STALE_MS else raw
+            chunk += self._again(raw) if abs(now_ms - stored.time_ms) > _STALE_MS else raw
             if len(chunk) >= _CHUNK_BYTES:
                 last = stored.number
                 break
@@ -151,8 +151,8 @@ class Outbound:
         """Mark a stored frame as a possible duplicate. Its other bytes are copied, never parsed and rebuilt."""
         before, _, after = raw[raw.index(b"\x0135=") + 1 : -7].partition(b"\x0152=")
         now = format_timestamp(self._clock.utc_ms()).encode()
-        # If the clock was set back, SendingTime must still not precede OrigSendingTime.
-        now = max(now, after[: len(now)])
+        # If the clock was set back, OrigSendingTime must not follow SendingTime, which must be accurate.
+        after = min(now, after[: len(now)]) + after[len(now) :]
         return frame(self._settings.begin_string, b"%b\x0143=Y\x0152=%b\x01122=%b" % (before, now, after))
 
     def _note_written(self, first: int, last: int) -> None:

@@ -181,7 +181,7 @@ class Register:
         self._pools_height = -1
         await self._read_blocks(height)
         for asset, pool in pools.items():
-            is_listed = now_ms - self._listed_ms.get(asset, -inf) < self._pause_ms.get(asset, inf)
+            is_listed = 0 <= now_ms - self._listed_ms.get(asset, -inf) < self._pause_ms.get(asset, inf)
             query = "SELECT count(*) FROM notes WHERE asset = ? AND spent_ms IS NULL"
             if not is_listed or (is_behind and self.db.execute(query, [asset]).fetchone()[0] != pool.notes):
                 await self._compare(asset, checked_ms)

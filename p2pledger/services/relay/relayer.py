@@ -155,6 +155,7 @@ class _Direction:
         self._link_due_s = -inf
         self._checkpoint_ms = 0
         self._expiry_due_s, self._expiry_pause_s = -inf, 0.0
+        self._prompt_due_s = -inf
         self._unchecked: dict[int, bytes] = {}
         """Headers that the target has accepted, by height, until the source's chain has reached them."""
         self._checked = b""
@@ -237,6 +238,8 @@ class _Direction:
         await self._prove_validators(max(0, height - 1) // source.client.genesis.parameters.epoch_blocks)
         await self._watch_for_fork(link, height)
         now_ms, every_ms = await source.ledger.clock_ms(), min(_CHECKPOINT_MS, link.trust_period_s * 1_000 // 4)
+        if self._checkpoint_ms > now_ms:  # The clock has been set back.
+            self._checkpoint_ms = 0
         if now_ms - max(self._checkpoint_ms, link.foreign_checkpoint_ms) >= every_ms:
             self._checkpoint_ms = now_ms - every_ms + min(every_ms // 4, _RETRY_CHECKPOINT_MS)
             # Without a link back the source refuses the checkpoint, but the block still renews the trust period.
@@ -275,6 +278,26 @@ class _Direction:
     async def _refuse_expired(self, lines: Sequence[AwaitedVote]) -> None:
         now_ms = await self._source.ledger.clock_ms() if lines else 0
         expired = [line for line in lines if line.deadline_ms < now_ms][:_MAX_PER_ROUND]
+        if expired := await self._confirmed(expired):
+            await self._refuse(expired)
+
+    async def _confirmed(self, expired: Sequence[AwaitedVote]) -> list[AwaitedVote]:
+        """Return the trades that have expired by the source's own time, which an idle ledger shows with a new block.
+
+        The payer may be a party, whose refusal counts before the deadline too. So this machine's clock must not decide.
+        """
+        source = self._source
+        if not expired:
+            return []
+        ledger_ms = (await links_of(source.client)).statement.time_ms
+        if all(line.deadline_ms >= ledger_ms for line in expired) and trio.current_time() >= self._prompt_due_s:
+            await source.send([CheckpointLink(self._target.hash)])
+            ledger_ms = (await links_of(source.client)).statement.time_ms
+            if (early_ms := min(line.deadline_ms for line in expired) - ledger_ms) >= 0:
+                self._prompt_due_s = trio.current_time() + min(early_ms / 1_000, _MAX_REFUSED_PAUSE_S)
+        return [line for line in expired if line.deadline_ms < ledger_ms]
+
+    async def _refuse(self, expired: Sequence[AwaitedVote]) -> None:
         refusals = [RefuseTrade(self._source.payer, line.deadline_ms, line.parts) for line in expired]
         outcomes = await self._source.send(refusals)
         self._count("refusals", [outcome for outcome in outcomes if outcome.code != Reason.TOO_MANY_REFUSALS])

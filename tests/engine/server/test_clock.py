@@ -1,4 +1,4 @@
-"""A clock that follows the machine's, is made wrong by command, and never goes back all the same."""
+"""The node's clock: one that follows the machine's without going back, and a steady one."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from itertools import pairwise
 import pytest
 from trio.testing import MockClock
 
+from p2pledger.engine.network.effects import ClockSet
 from p2pledger.engine.server.clock import Clock
 
 
@@ -113,3 +114,19 @@ async def test_it_goes_on_from_a_time_that_is_known_already(mock_clock: MockCloc
     assert clock.exact_ms() == pytest.approx(machine.time_ms + 8_000)
     mock_clock.jump(4)
     assert clock.exact_ms() == pytest.approx(machine.time_ms + 6_000)
+
+
+async def test_a_steady_clock_reports_each_step_of_the_machine_and_follows_none(mock_clock: MockClock) -> None:
+    machine, wrong_s = Machine(mock_clock), 0.0
+    clock = Clock(lambda: machine.time_s() + wrong_s)
+    clock.keep_steady()
+    for wrong_s in (86_400.0, -3.0, 0.0):
+        mock_clock.jump(7)
+        assert clock.change() == ClockSet(round(1_000 * wrong_s))
+        assert clock.change() is None
+        assert clock.exact_ms() == pytest.approx(machine.time_ms, abs=1)
+        assert clock.unix_ms() == pytest.approx(machine.time_ms + 1_000 * wrong_s, abs=1)
+    clock.skew(-40)
+    assert clock.change() == ClockSet(-40)
+    assert clock.reach(machine.time_ms + 8_000) == pytest.approx(8_040, abs=1)
+    assert clock.exact_ms() == pytest.approx(machine.time_ms, abs=1)

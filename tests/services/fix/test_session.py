@@ -175,6 +175,16 @@ def test_a_message_that_waited_long_gets_a_new_sending_time(script) -> None:
     assert script.last[0].header.timestamp_ms(52) == script.clock.utc_ms()
 
 
+def test_a_message_that_was_stored_while_the_clock_was_ahead_gets_the_corrected_time(script) -> None:
+    script.clock.seconds += 86_400
+    script.session.send(report("a"))
+    script.clock.seconds -= 86_400
+    for answers in (script.answers, lambda: script.send("2", 2, "7=2|16=2")):
+        assert answers() == ["8#2* 17=a"]
+        header = script.last[0].header
+        assert header.timestamp_ms(52) == header.timestamp_ms(122) == script.clock.utc_ms()
+
+
 def test_silence_is_not_held_against_a_client_that_we_do_not_read(script) -> None:
     with script.session.paused():
         assert script.wait(100) + script.wait(100) == ["0#2", "0#3"]

@@ -254,7 +254,7 @@ class Rounds:
             return CancelTradingOrder(market.party if market.is_venue else request.account, request.target)
         if request.number < self._tenant.abandoned_before.get(self._session, 0):
             raise Refusal(Cause.STALE, "the connection ended before the order reached the ledger")
-        if (now_ms := self._tenant.clock.utc_ms()) - request.received_ms > self._max_age_s * 1_000:
+        if abs((now_ms := self._tenant.clock.utc_ms()) - request.received_ms) > self._max_age_s * 1_000:
             raise Refusal(Cause.STALE, f"the order did not reach the ledger within {self._max_age_s} s")
         account = message.get(Tag.Account) if request.type == "D" else ""
         account = account or unpacked(self._records.order(request.chain).terms)[Tag.Account]

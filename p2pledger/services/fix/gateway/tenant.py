@@ -137,7 +137,8 @@ class Tenant:
             order = self.records.order(request.chain)
         if order is not None and request.type == "D":
             order.status = CANCELED if refusal.cause is Cause.NOT_FILLED else REJECTED
-            order.remaining, order.text, order.ended_ms = "0", request.text, self.clock.utc_ms()
+            # Not the present time: the client's SendingTime has confirmed the clock only at the receipt.
+            order.remaining, order.text, order.ended_ms = "0", request.text, request.received_ms
             self.records.save(order)
         if order is None or request.type == "D" or is_at_once:
             self.answer(request, self.rejection(request.session, unpacked(request.message), order, refusal))

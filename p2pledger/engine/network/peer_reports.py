@@ -1,0 +1,67 @@
+"""Nodes tell each other their release and their time, with the query ``release``.
+
+A node asks when a session opens, and again with each heartbeat. Older releases refuse the query, and are recognised by
+their wire version. The reports are claims for operators to read: consensus and the ledger never use them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.session import PeerSession
+from p2pledger.primitives.chain.messages import Answer, Query
+from p2pledger.primitives.responses.releases import RELEASE, NodeRelease
+
+REQUEST: Final = 2**62 - 1
+"""The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
+
+
+class PeerReports:
+    """Always answers, and asks only once the shell has set ``asks``."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self.asks = False
+
+    def answer(self, query: Query) -> Answer:
+        return Answer(query.request, "", NodeRelease.own(self._host.now_ms + self._host.node.clock.offset_ms).values())
+
+    def ask(self, session: PeerSession) -> None:
+        is_older = session.release is not None and session.release.time_ms is None
+        if self.asks and not is_older and REQUEST not in session.questions:
+            session.questions.add(REQUEST)
+            session.release_asked_ms = self._host.now_ms
+            self._host.send(session, Query(REQUEST, RELEASE, ()))
+
+    def takes(self, session: PeerSession, answer: Answer) -> bool:
+        """Return whether this answers the query, and note it if so. PeerFault if it is malformed."""
+        if answer.request != REQUEST or REQUEST not in session.questions:
+            return False
+        session.questions.remove(REQUEST)
+        told = NodeRelease.older(session.identity.wire_version) if answer.code else NodeRelease.decode(answer.result)
+        session.release = told
+        if told.time_ms is not None:
+            session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms
+        return True
+
+    def offset_ms(self, session: PeerSession) -> int | None:
+        """Return by how much a peer's clock is certainly ahead of this machine's; negative if it is behind.
+
+        The peer read its clock at some time during the round trip, so a slow link or peer shows no false offset.
+        """
+        if session.clock_offsets_ms is None:
+            return None
+        lowest_ms, highest_ms = (each - self._host.node.clock.offset_ms for each in session.clock_offsets_ms)
+        return max(lowest_ms, min(0, highest_ms))
+
+    def skew_ms(self) -> int | None:
+        """Return by how much this machine's clock is ahead of the median of the validators, or else of all peers.
+
+        Of two middle values the one nearer to zero counts, so that one wrong clock of three is not blamed on the rest.
+        """
+        known = {key: ms for key, session in self._host.nodes.items() if (ms := self.offset_ms(session)) is not None}
+        seated = [ms for key, ms in known.items() if self._host.node.validators.signer_of(key) is not None]
+        if not (offsets := sorted(seated or known.values())):
+            return None
+        return -max(offsets[(len(offsets) - 1) // 2], min(0, offsets[len(offsets) // 2]))

@@ -1,0 +1,45 @@
+"""The response to the query ``release``: the program that a node runs, and the time of its machine."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from p2pledger import __version__
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.codec import Fields, Value
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import PeerFault
+
+RELEASE: Final = "release"
+_VERSION: Final = re.compile(r"[0-9A-Za-z.+!_-]{1,64}")
+_MAX_TIME_MS: Final = 2**62
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRelease:
+    """``rules``: the newest rules version that the program can run. ``time_ms``: Unix time, or None if not told."""
+
+    version: str
+    rules: int
+    time_ms: int | None = None
+
+    @classmethod
+    def own(cls, time_ms: int) -> NodeRelease:
+        return cls(__version__, NEWEST_RULES, max(0, time_ms))
+
+    @classmethod
+    def older(cls, wire_version: int) -> NodeRelease:
+        """Return the last release with this wire version that lacks the query."""
+        return cls("0.1.0", 4) if wire_version < 2 else cls("0.3.0", 5)
+
+    def values(self) -> tuple[Value, ...]:
+        return self.version, self.rules, self.time_ms
+
+    @classmethod
+    def decode(cls, values: tuple[Value, ...]) -> NodeRelease:
+        """PeerFault if it is malformed. Later releases may append fields."""
+        fields = Fields(values[:3], what=RELEASE, count=3)
+        if not _VERSION.fullmatch(version := fields.text("version", most=64)):
+            raise PeerFault("field version of release is not a version number", code="malformed")
+        return cls(version, fields.integer("rules", most=2**32), fields.integer("time_ms", most=_MAX_TIME_MS))
