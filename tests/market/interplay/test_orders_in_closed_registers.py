@@ -4,6 +4,7 @@ from copy import copy
 
 import pytest
 
+from p2pledger.market import agenda
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.late_seizures import LateSeizures
@@ -11,8 +12,11 @@ from p2pledger.market.features.corporate_actions import register_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.orders import limits, seizure
+from p2pledger.market.features.orders.deferral import DeferredOrder
+from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.faults import CancelTask
 from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market import test_ballots as ballots
@@ -358,3 +362,67 @@ def test_a_deferred_seizure_of_a_large_omnibus_account_precedes_a_later_record_d
     faults.repair()
     finish(world)
     assert (world.free("dave", SHARE), gains(world, before, "dave")) == (1_800, [1_800])
+
+
+def test_a_seizure_of_all_assets_that_meets_two_conversions_counts_from_its_own_time(monkeypatch):
+    """Alice holds both converting securities and a third one."""
+    world = market()
+    faults = Faults(monkeypatch, world)
+    world.do(Transfer(ISSUER, ALICE, NEW_SHARE, 100), "issuer")
+    for asset in (SHARE, BOND):
+        faults.park(announce(world, terms_of(Kind.SPLIT, outturn(asset, 3), asset=asset)), Step.CONVERT_POSITIONS)
+    closes_ms = at(TODAY + 9)
+    votes = [ballots.call(world, assets=(x,), record_day=TODAY + 3, closes_ms=closes_ms) for x in (SHARE, NEW_SHARE)]
+    funded(world, SHARE, TODAY + 3, days=4)
+    run_to(world, at(TODAY + 2, 9))
+    world.do(seizing(0, asset=b""), *REGULATORS)
+    run_to(world, at(TODAY + 5, 9))
+    faults.repair()
+    before = cash(world, "alice", "dave")
+    finish(world)
+    assert gains(world, before, "alice", "dave") == [0, 15_000]
+    assert [ballots.votes_of(world, each, "alice", "dave") for each in votes] == [[0, 3_000], [0, 100]]
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.parametrize("expires", [False, True])
+def test_record_dates_do_not_outwait_a_seizure_whose_task_has_faulted(monkeypatch, is_cancelled, expires):
+    expires_ms = at(TODAY + 6) * expires
+    world, faults, order = with_deferred_seizure(monkeypatch, "split", lambda _: seizing(400, expires_ms=expires_ms))
+    before = cash(world, "alice", "dave")
+    with monkeypatch.context() as patch:
+        patch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.SPREAD_FREEZE: lambda *_: {}["a fault"]})
+        faults.repair()
+    [task] = [key[1:42] for key, _ in world.books.rows(Parked)]
+    if is_cancelled:
+        world.do(CancelTask(by=ALICE, task=task), "alice", "dave", *REGULATORS)
+    if not expires:
+        world.do(release(order), *REGULATORS)
+    finish(world)
+    assert gains(world, before, "alice", "dave") == [18_000, 0]
+    assert not any(world.books.rows(DeferredOrder))
+
+
+def test_a_later_redemption_pays_the_target_of_a_deferred_seizure(monkeypatch):
+    world = market()
+    faults = Faults(monkeypatch, world)
+    faults.park(announce(world, EARLIER["split"][0]), Step.CONVERT_POSITIONS)
+    funded(world, SHARE, TODAY + 4, ActionKind.REDEMPTION)
+    run_to(world, at(TODAY + 2, 9))
+    world.do(seizing(400), *REGULATORS)
+    run_to(world, at(TODAY + 5, 9))
+    before = cash(world, "alice", "dave")
+    faults.repair()
+    finish(world)
+    assert gains(world, before, "alice", "dave") == [3_000, 2_000]
+
+
+@pytest.mark.parametrize("step", [Step.RESTATE, None])
+@pytest.mark.parametrize("terms", [{"power": Power.FREEZE}, {"power": Power.CLAWBACK, "target": DAVE, "quantity": 400}])
+def test_an_order_over_shares_that_a_merger_has_exchanged_is_refused_with_or_without_a_delay(monkeypatch, step, terms):
+    world = market()
+    Faults(monkeypatch, world).park(announce(world, EARLIER["merger"][0]), step)
+    run_to(world, at(TODAY + 2, 9))
+    world.refuse("order_short", by_authority(account=ALICE, asset=SHARE, **terms), *REGULATORS)
+    world.do(by_authority(account=ALICE, asset=NEW_SHARE, **terms), *REGULATORS)
+    assert disposable(world.books, world.place, NEW_SHARE, ALICE) == (1_600 if "target" in terms else 0)

@@ -36,7 +36,7 @@ from p2pledger.market.conditions.reorganisations import Closure, converting_asse
 from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in, securities_of
 from p2pledger.market.features.orders.deferral import is_seizure_deferred
-from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule_resumption
+from p2pledger.market.holdings.due import DueKind, is_scheduled, schedule, schedule_resumption
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.actions import ActionKind
@@ -194,5 +194,7 @@ def release_if_free(books: Books, place: BlockContext, asset: bytes) -> None:
     for identifier, row in _passed(books, place, asset) if closure and closure.is_held else ():
         has_turn = has_timer(books, identifier, row) or is_parked(books, identifier, row)
         if row.terms.kind is not ActionKind.REORGANISATION and not has_turn and not is_held(books, identifier, row):
+            # Its timer is served at the start of the next block, for which an idle network has to be asked.
+            schedule(books, place.time_ms + 1, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
             return release(books, place, asset)
     return None

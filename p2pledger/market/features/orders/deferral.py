@@ -41,9 +41,13 @@ class DeferredOrder(PartRow):
 
 def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:
     """Return whether a seizure from before a time holds units of an asset, and has yet to take them."""
-    orders = (books.row(OrderRow, key[1:33]) for key, _ in books.rows(DeferredOrder))
-    earlier = (each for each in orders if each and each.takes and each.entered_ms < before_ms)
-    return any(held == asset for each in earlier for _, held in each.over)
+    for key, deferred in books.rows(DeferredOrder):
+        order = books.row(OrderRow, key[1:33])
+        if order and order.takes and order.over and order.entered_ms < before_ms:
+            holds_all = not deferred.asset and any(holdings_in(books, replace(order, asset=asset)))
+            if holds_all or any(held == asset for _, held in order.over):
+                return True
+    return False
 
 
 def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:

@@ -164,6 +164,13 @@ def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> No
         end_order(books, place, identifier, order, OrderStatus.EXECUTED)
 
 
+def _end(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
+    """Record dates wait for the task of a deferred order, so queue it, even if it was parked or cancelled."""
+    end_order(books, place, identifier, order, status)
+    if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None:
+        schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
+
+
 def _apply_or_defer(
     catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow
 ) -> None:
@@ -303,7 +310,7 @@ def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRo
     lifted = _require_order(books, release.lifts)
     if not lifted.stands_at(place.time_ms):
         raise Refused(Reason.ORDER_ENDED, rule=name_of(release.lifts))
-    end_order(books, place, release.lifts, lifted, OrderStatus.LIFTED)
+    _end(books, place, release.lifts, lifted, OrderStatus.LIFTED)
     if (stop := current_stop(books)) is not None and stop.order == release.lifts:
         books.put(MarketStop, STOP_KEY, replace(stop, until_ms=place.time_ms))
         schedule(books, place.time_ms + 1, DueKind.ORDER_EXPIRY, stop.order)  # It asks for the block that resumes.
@@ -438,7 +445,7 @@ def expire_order(books: Books, place: BlockContext, reference: bytes) -> int:
     order = books.row(OrderRow, reference)
     if order is None or order.status is not OrderStatus.STANDING:
         return 1
-    end_order(books, place, reference, order, OrderStatus.EXPIRED)
+    _end(books, place, reference, order, OrderStatus.EXPIRED)
     is_wide = order.party and not order.account and place.has(Gate.BOUNDED_ORDERS)
     accounts = sum(1 for _ in accounts_of(books, order.party)) if is_wide else 0
     return max(1, len(order.over)) + accounts // _ACCOUNTS_A_UNIT
