@@ -4,14 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.features.corporate_actions import register_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, GrantOptions, ImportedHolding, IssueImported
+from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.cap_table import test_history as imports
 from tests.market.cap_table.company import ALICE, BOB, ISSUER, PREFERRED, company, table
 from tests.market.interplay.delays import Faults, delay, funded, run_to
+from tests.market.interplay.test_event_order import CONVERSION, market
 from tests.market.market_world import BOND, CASH, SHARE
-from tests.market.reorganising import Kind, announce, outturn, terms_of
+from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, terms_of
 from tests.market.trading import TODAY, at
 
 GRANT = GrantOptions(SHARE, "EC-1", BOB, 100, 25 * 10**6, CASH, expiry_day=TODAY + 2)
@@ -73,3 +76,26 @@ def test_an_import_revives_no_options_that_had_expired():
     world.do(IssueImported(ISSUER, (ImportedHolding(PREFERRED, ALICE),)), "issuer")
     run_to(world, at(TODAY + 1, 20))
     assert table(world).classes[0].options == "0"
+
+
+@pytest.mark.parametrize("first", ["stop", "outage"])
+def test_an_outage_over_the_end_of_a_grace_period_renews_it(first):
+    world = market()
+    conversion = announce(world, CONVERSION)
+    delay(world, first, at(TODAY, 20), at(TODAY + 1, 9))
+    delay(world, "outage", at(TODAY + 1, 9, 1), at(TODAY + 1, 12))
+    delay(world, "outage", at(TODAY + 1, 12, 1), at(TODAY + 1, 15))
+    run_to(world, at(TODAY + 1, 15, 59))
+    world.do(Elect(ALICE, conversion.id, BOND, 100), "alice")
+    run_to(world, at(TODAY + 1, 16, 1))
+    assert world.free("alice", NEW_SHARE) == 500
+
+
+def test_waiting_for_other_work_renews_no_grace_period(monkeypatch):
+    world = market()
+    conversion = announce(world, CONVERSION)
+    delay(world, "outage", at(TODAY, 20), at(TODAY + 1, 9))
+    world.do(Elect(ALICE, conversion.id, BOND, 100), "alice")
+    monkeypatch.setattr(register_closure, "_is_another_running", lambda _, place: place.time_ms < at(TODAY + 1, 10, 2))
+    run_to(world, at(TODAY + 1, 10, 3))
+    assert world.free("alice", NEW_SHARE) == 500

@@ -88,9 +88,12 @@ _MAX_FROZEN: Final = 512
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
     identifier, asset, is_ordered = row.terms.id, row.terms.asset, place.has(Gate.EVENTS_IN_DATE_ORDER)
     if is_ordered and (grace_end_ms := _decide_grace(books, place, row)) > place.time_ms:
+        put_reorganisation(books, replace(row, waits=0))
         schedule(books, grace_end_ms, DueKind.REORGANISE, identifier)
         return 1
     if _is_another_running(books, place):
+        if is_ordered and not row.waits:
+            put_reorganisation(books, replace(row, waits=1))
         schedule(books, place.time_ms + _RETRY_MS, DueKind.REORGANISE, identifier)
         return 1
     is_busy = _is_busy(catalogue, books, place, row)
@@ -125,8 +128,11 @@ def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int
     closure = books.row(Closure, Closure.key(terms.asset))
     assert closure is not None, "the state is broken: a reorganisation has not closed its register"
     end_ms = closure.grace_end_ms or closure.record_ms
-    was_down = pauses_since(books, place, end_ms, MIN_PAUSE_MS)
-    is_late = not closure.grace_end_ms and (was_down or place.time_ms > end_ms + CURE_MS)
+    was_down = bool(pauses_since(books, place, end_ms, MIN_PAUSE_MS))
+    if closure.grace_end_ms:  # A retry is due after ``end_ms``, so only the first run can tell a pause.
+        is_late = was_down and end_ms > closure.record_ms and not row.waits
+    else:
+        is_late = was_down or place.time_ms > end_ms + CURE_MS
     if (is_late or is_hit(books, end_ms)) and not require_asset(books, terms.asset).flags & AssetFlag.MATURED:
         change = Change(books, terms, circulating(books, terms.asset))
         has_options = any(books.rows(GrantOfClass, GrantOfClass.prefix(terms.asset)))
