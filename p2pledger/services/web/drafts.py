@@ -223,7 +223,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
 
     def signed(look: Look) -> bytes:
         found = _one(errand, look, id)
-        if b'"operations"' in errand.body and not _is_copy(errand.body, json_of(_answer(found), look)):
+        if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
             hint = "Add another by POST /drafts"
             raise InvalidInput("a submission cannot change its draft", hint=hint, code="malformed")
         return found.draft.signed
@@ -231,12 +231,14 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
     return await delivered(errand, await errand.look(signed), seconds)
 
 
-def _is_copy(body: bytes, shown: dict[str, Any]) -> bool:
-    """Whether a body has a draft's operations as a response shows them."""
+def _is_edited(body: bytes, shown: dict[str, Any]) -> bool:
+    """Whether a body states other operations or terms than a response shows for its draft."""
     try:
-        return bool(parse_json(body)["operations"] == parse_json(json.dumps(shown["operations"])))
-    except (ValueError, TypeError, KeyError):
-        return False
+        given = parse_json(body)
+    except ValueError:
+        return b'"operations"' in body
+    names = given.keys() & shown.keys() & {"operations", *_FILE_TERMS} if isinstance(given, dict) else ()
+    return any(given[name] != parse_json(json.dumps(shown[name])) for name in names)
 
 
 _TAG: Final = "Drafts"

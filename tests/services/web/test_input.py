@@ -104,7 +104,9 @@ def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str
     assert web.post(path, amended, status=400)["detail"] == "a submission cannot change its draft"
     edited = json.dumps(draft).replace('"50.00"', '"5.00"').encode()
     assert web.post(path, edited, status=400)["detail"] == "a submission cannot change its draft"
-    for harmless in (b"{}", b"{ }", b'""', b'{"comment": "rent"}', json.dumps(draft).encode()):
+    for terms in (draft | {"max_fee": "7"}, {"valid_until": draft["valid_until"] + 1}):
+        assert web.post(path, json.dumps(terms).encode(), status=400)["code"] == "malformed"
+    for harmless in (b"{}", b"{ }", b'""', b'{"comment": "operations"}', json.dumps(draft).encode()):
         assert web.post(path, harmless, status=400)["code"] == "unsigned"
 
 
