@@ -22,6 +22,7 @@ from p2pledger.primitives.responses.cap_table import (
 )
 
 _T = TypeVar("_T")
+_Dated = TypeVar("_Dated", Grants, Records)
 
 MAX_CHAIN: Final = 500
 _ATTEMPTS: Final = 3
@@ -55,21 +56,20 @@ async def cap_table_of(source: Viewer, company: bytes) -> Viewed[CapTable]:
 
 async def grants_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Grants]:
     """Return the open grants by date, with what has vested by a day; by default today."""
-    page = await source.view(Grants, "option_grants", company, day, b"")
-    lines = [*page.statement.lines]
-    while page.statement.next:
-        page = await source.view(Grants, "option_grants", company, page.statement.day, page.statement.next)
-        lines += page.statement.lines
-    lines.sort(key=lambda line: (line.day, len(line.label), line.label))
-    return replace(page, statement=replace(page.statement, lines=tuple(lines)))
+    return await _by_date(source, Grants, "option_grants", company, day)
 
 
 async def records_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Records]:
     """Return the open SAFEs, notes, warrants and vesting shares by date, as of a day; by default today."""
-    page = await source.view(Records, "cap_table_records", company, day, b"")
+    return await _by_date(source, Records, "cap_table_records", company, day)
+
+
+async def _by_date(source: Viewer, kind: type[_Dated], name: str, company: bytes, day: int) -> Viewed[_Dated]:
+    """Read all pages of a view for one day, and sort their lines."""
+    page = await source.view(kind, name, company, day, b"")
     lines = [*page.statement.lines]
     while page.statement.next:
-        page = await source.view(Records, "cap_table_records", company, page.statement.day, page.statement.next)
+        page = await source.view(kind, name, company, page.statement.day, page.statement.next)
         lines += page.statement.lines
     lines.sort(key=lambda line: (line.day, len(line.label), line.label))
     return replace(page, statement=replace(page.statement, lines=tuple(lines)))
