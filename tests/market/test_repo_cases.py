@@ -14,6 +14,7 @@ import pytest
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import (
     Adjusted,
@@ -192,6 +193,22 @@ def test_pair_off_of_an_end_against_a_start(world: World) -> None:
     until(world, 25)
     world.do(PairOffRepos(*pair), "alice", "bob")
     assert (until(world, 26), until(world, 29)) == ([(GBP, ALICE, BOB, REPURCHASE - CASH)], end())
+
+
+@pytest.mark.parametrize("ends_first", [False, True])
+def test_an_end_settles_alone_if_the_paired_start_is_after_a_redemption(world: World, ends_first: bool) -> None:
+    salts = (bytes([number]) * 16 for number in range(32))
+    ending, terms = traded(world), OpenRepo(ALICE, BOB, salt(), RepoKind.TITLE_TRANSFER, GILT, NOMINAL, GBP, 0, 0)
+    chosen = next(each for each in salts if (replace(terms, salt=each).id > ending) == ends_first)
+    starting = traded(world, salt=chosen, start_day=MARCH + 26, end_day=MARCH + 30)
+    until(world, 24)
+    world.do([PairOffRepos(ending, starting), Issue(GBP, account("issuer"), 200 * NOMINAL)], "alice", "bob", "icbc")
+    call = AnnounceAction(account("issuer"), salt(), ActionKind.REDEMPTION, GILT, 1, GBP, 100, MARCH + 25, MARCH + 29)
+    world.do(call, "issuer", "csdc")
+    world.do(FundAction(call.id, GBP, 200 * NOMINAL), "issuer")
+    until(world, 25)
+    assert until(world, 26) == end()
+    assert [line(world, each).status for each in (ending, starting)] == ["ended", "cancelled"]
 
 
 def novated(world: World, repo: bytes, *terms: NovatedTerms) -> tuple[bytes, ...]:

@@ -122,6 +122,24 @@ def test_a_register_that_is_defined_after_a_split_counts_new_shares() -> None:
     assert check_invariants(world.version) == []
 
 
+@pytest.mark.parametrize("is_defined_first", [False, True])
+def test_a_register_of_version_5_counts_old_shares_until_it_has_its_own_split(is_defined_first) -> None:
+    """Version 5 stores no time of definition, and lets no shares cross into such a register either."""
+    world = founded(rules_version=5)
+    if is_defined_first:
+        with_second(world)
+    carry_out(world, split(world, SHARE, 10))
+    if not is_defined_first:
+        with_second(world)
+    world.do(AgreeLink(b"CSDC", b"CCDC", SHARE[:12], 5_000), "csdc", "ccdc")
+    crossing = Cross(ALICE, SHARE, b"CCDC", 4_000, salt())
+    for world.rules_version in (5, 6):
+        world.refuse("no_link", crossing, "alice", rule="a reorganisation has reached only one of the registers")
+    carry_out(world, split(world, SHARE_ACROSS, 10))
+    world.do(crossing, "alice")
+    assert votes_of(world, opened(world), "alice", "carol") == [10_000, 10_000]
+
+
 def test_no_register_is_defined_while_the_units_change() -> None:
     world = founded(due_per_block=2)
     carry_out(world, split(world, SHARE, 10), Step.CHECK)

@@ -124,6 +124,13 @@ def test_the_gas_that_the_constructor_leaves_bounds_the_scan(world):
     assert gas_used(world, deployment(world, code, burning)) == (MAX_GAS, "out_of_gas")
 
 
+def test_version_5_charges_no_scan(world):
+    code = b"\x5b\x5f\x50" * 1_000
+    unscanned = gas_used(world, deployment(world, code))[0] - SCAN_GAS * Scan(code, ()).steps
+    world.rules_version = 5
+    assert gas_used(world, deployment(world, code, gas=unscanned)) == (unscanned, None)
+
+
 def test_a_refused_deployment_is_charged_for_its_scan(world):
     code = b"\x5f\x50" * 1_000
     used, _ = gas_used(world, deployment(world, code + b"\0"))
