@@ -184,7 +184,7 @@ def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device
         height = market.healthy("B")["height"]
         eventually(lambda: health()["height"] >= height)
         with sync.connect(tmp_path / "A", node="A") as ledger:  # A new session, with the node and with its index.
-            assert ledger.holdings("C", at=height)[CASH].total == len(paid)
+            assert ledger.holdings("C", at=height)[CASH] == len(paid)
 
     paid: list[int] = []
     with market_in(tmp_path) as market:
