@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
@@ -78,6 +78,9 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError, leaves
 from p2pledger.primitives.keys import Keypair
+
+if TYPE_CHECKING:
+    from p2pledger.engine.server.signer_watch import WatchedSigner
 
 __all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
 
@@ -160,6 +163,7 @@ class OpenNode:
     addresses: Addresses | None
     """Where the node finds others by itself."""
     tracer: Tracer | None
+    signer: WatchedSigner | None
 
     async def run(self, poller: Poller, task_status: trio.TaskStatus[RunningServer]) -> None:
         """Listens, and steps the peer until somebody stops it or it has to stop; then hangs up."""
@@ -200,6 +204,11 @@ class OpenNode:
 
         async def rules_read(signed: ActivateRules) -> None:
             await driver.deliver([RulesRead(signed)])
+
+        def signer_returned() -> None:
+            if isinstance(peer, Peer):
+                peer.node.has_signer_returned = True
+                driver.fire_timer()
 
         def dial(effect: Dial) -> None:
             sessions.dial(effect.host, effect.port)
@@ -253,6 +262,8 @@ class OpenNode:
                 await nursery.start(sessions.run)
                 nursery.start_soon(self._transfer, driver)
                 self.start_storage_tasks(nursery)
+                if self.signer is not None:
+                    nursery.start_soon(self.signer.watch, signer_returned)
                 sessions.set_peers(self.config.peer_addresses)
                 nursery.start_soon(
                     watch_rules_file, self.config.directory, genesis.network_id, rules_read, journal.write
@@ -359,7 +370,8 @@ async def opened_node(
     if keypair.is_external and genesis.engine == "dpos":
         why = "a delegate derives its secrets from the seed of its key"
         raise BadConfiguration("under dpos a node cannot use an external signer", why=why, hint="Encrypt the key")
-    keypair.unlock()
+    if not keypair.is_external:
+        keypair.unlock()
     contacts = Contacts.load(config.directory) or Contacts()
     shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
@@ -367,6 +379,12 @@ async def opened_node(
     async with AsyncExitStack() as opened:
         opened.push_async_callback(stop_signers, [keypair])
         store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal))
+        signer = None
+        if keypair.is_external:
+            from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.
+
+            keypair = signer = WatchedSigner(keypair, config.directory, genesis.network_id, journal.write)
+            await signer.start(needs_session=config.from_snapshot and not store.final_height)
         snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
         snapshots.anchor_height = store.anchor_height
         archive = RetainingArchive(store, snapshots)
@@ -432,6 +450,7 @@ async def opened_node(
                 writer,
                 addresses,
                 tracer,
+                signer,
             )
         finally:
             archive.close_snapshots(idle_s=0)
