@@ -172,7 +172,7 @@ class OpenNode:
         nursery: trio.Nursery
         attendant = None
         if isinstance(peer, Peer):
-            attendant = Attendant(peer, self.config, journal, self.store, now_ms=self.clock.now_ms())
+            attendant = Attendant(peer, self.config, journal, self.store, now_ms=self.clock.unix_ms())
 
         def saw(event: Event) -> None:
             if not ready.is_set():
@@ -213,7 +213,7 @@ class OpenNode:
         def dial(effect: Dial) -> None:
             sessions.dial(effect.host, effect.port)
 
-        timings = TimingsWriter(self.config.directory, self.clock.now_ms)
+        timings = TimingsWriter(self.config.directory, self.clock.unix_ms)
 
         def hold_and_time(records: Sequence[Record]) -> None:
             self.archive.hold(records)
@@ -372,6 +372,8 @@ async def opened_node(
         raise BadConfiguration("under dpos a node cannot use an external signer", why=why, hint="Encrypt the key")
     if not keypair.is_external:
         keypair.unlock()
+    if genesis.engine == "simplex":
+        clock.keep_steady()
     contacts = Contacts.load(config.directory) or Contacts()
     shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
@@ -513,11 +515,7 @@ def _watch_for_later_vote(store: Store, key: bytes, journal: Journal) -> None:
 
 
 def _go_on_from_ledger(clock: Clock, archive: StoreArchive, height: int, journal: Journal) -> None:
-    """Let the clock be no earlier than the newest final block, whose time a quorum took for the present.
-
-    Where the machine's clock was ahead and was set right, or is wrong itself, the node would take every new block for
-    one of the future, and nothing would settle until the machine's time has come there.
-    """
+    """Warn if the newest final block is ahead of the machine's clock. Ledger time goes on from that block."""
     data = archive.final_block(height)
     if data is None:
         return
