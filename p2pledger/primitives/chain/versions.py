@@ -109,10 +109,10 @@ class Gate(Enum):
     POOLS_HAVE_NO_LEGS = 6, "An instruction with a leg of a pool's account is always refused; the core accepted it."
     EVENTS_IN_DATE_ORDER = (
         6,
-        "A stop or outage no longer reorders splits, dividends, votes and redemptions, or cuts options short.",
+        "A stop or outage neither reorders splits, dividends, votes and redemptions, nor cuts options short.",
     )
-    WAITING_ACTIONS_STAY_LOCAL = 6, "A stuck reorganisation no longer blocks other securities or regulatory orders."
-    OPEN_BUSINESS_FOLLOWS = 6, "Settled trades and business in other securities no longer prolong a reorganisation."
+    WAITING_ACTIONS_STAY_LOCAL = 6, "A stuck reorganisation blocks neither other securities nor regulatory orders."
+    OPEN_BUSINESS_FOLLOWS = 6, "Settled trades and business in other securities do not prolong a reorganisation."
     ONE_COMMIT_POINT = 6, "A reorganisation that lapses cancels no business, and none pays in blocked assets."
     CLAIMS_FOLLOW_OUTTURNS = 6, "After a split or merger, trades, repos and debts are owed in the new assets."
     SEGREGATED_ASSETS = (
@@ -125,8 +125,8 @@ class Gate(Enum):
     )
     DAY_ORDERS_END_WITH_DAY = 6, "Day orders expire even if the close is late, and a stop lets any order be cancelled."
     RETURNED_FUNDING_PAYS_DEBTS = 6, "Funding and other units that return to a debtor pay its creditors first."
-    VOWEL_SIGNS = 6, "Indic, Thai and Japanese names that differ in vowel or voicing signs no longer count as alike."
-    ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program no longer counts towards its deployer's accounts."
+    VOWEL_SIGNS = 6, "Indic, Thai and Japanese names that differ in vowel or voicing signs do not count as alike."
+    ONLY_LIVE_PROGRAMS_COUNT = 6, "A finished program does not count towards its deployer's accounts."
     FAULTS_END_NO_CONTRACT = 6, "A bug parks a contract's task, instead of dissolving it or skipping its margin calls."
     FINAL_PRICES = 6, "A program can read the last prices of a security before a merger or a spin-off."
     PROGRAM_NEEDS_ARE_CHECKED = 6, "A program that needs an instruction or a function which is missing is not deployed."
