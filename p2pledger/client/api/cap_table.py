@@ -66,7 +66,7 @@ async def records_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Rec
 
 async def _by_date(source: Viewer, kind: type[_Dated], name: str, company: bytes, day: int) -> Viewed[_Dated]:
     """Read all pages of a view for one day, and sort their lines."""
-    page = await source.view(kind, name, company, day, b"")
+    page: Viewed[_Dated] = await source.view(kind, name, company, day, b"")
     lines = [*page.statement.lines]
     while page.statement.next:
         page = await source.view(kind, name, company, page.statement.day, page.statement.next)
