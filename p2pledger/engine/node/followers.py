@@ -142,8 +142,8 @@ class Followers:
             return None
         most = 0
         for operation in operations:
-            asset = getattr(operation, "asset", None)
-            row = None if asset is None else entry.outcome.version.get(Table.FINALITY, asset)
+            asset = getattr(operation, "asset", b"")  # An optional asset that is left out is empty too.
+            row = entry.outcome.version.get(Table.FINALITY, asset) if asset else None
             if row is None:
                 return None
             most = max(most, FinalityRow.decode(row).confirmations)

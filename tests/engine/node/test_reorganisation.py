@@ -8,6 +8,7 @@ import random
 import pytest
 
 from p2pledger.engine.node.node import Node
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import NODE_KEYS
 from tests.engine.node.forked_node import CLIENT, ForkedNode
@@ -141,6 +142,17 @@ def test_a_trade_whose_time_has_passed_before_it_came_back_is_expired(forked: Fo
     assert [word for word, _ in forked.story(trade)] == ["pending", "reverted", "pending", "settled"]
     assert forked.codes[trade][:2] == Reason.EXPIRED.to_bytes(2, "big")
     assert forked.held("B") == 0
+
+
+def test_an_operation_that_leaves_out_its_asset_is_never_confirmed(forked: ForkedNode) -> None:
+    """Found by the simulator's campaign: the lookup of a policy for the empty name ended the node."""
+    base = forked.policy(confirmations=1)
+    order = forked.submit(Order(bytes(32), bytes(32), bytes(16), Power.FREEZE, account=bytes(32)))
+    blocks = branch_of(forked, base, 3)
+    for block in blocks:
+        forked.follow(block)
+    forked.finalise(blocks[-1])
+    assert [word for word, _ in forked.story(order)] == ["pending", "settled"]
 
 
 def test_confirmed_is_told_when_the_assets_policy_is_met_and_taken_back_with_its_block(forked: ForkedNode) -> None:
