@@ -13,6 +13,7 @@
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
 #   make twins   200 pairs of the same business, with and without a disturbance   TWINS_ARGS='--seeds 1..5000 --jobs 2'
+#   make campaign  100 simulated networks with faults and all features   CAMPAIGN_ARGS='--seeds 1..5000 --jobs 2'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
@@ -33,6 +34,7 @@ FUZZ_SECONDS ?= 30
 BENCH_ARGS ?=
 WALK_ARGS ?=
 TWINS_ARGS ?=
+CAMPAIGN_ARGS ?=
 P2PLEDGER_REQUIRE_CORE ?= 1
 export P2PLEDGER_REQUIRE_CORE
 # Tests and clusters start hundreds of interpreters. Some machines tell them to keep nothing of what they compile, which
@@ -62,7 +64,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins model tsan aarch64 lowest clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest clean environment again
 again:
 
 help:
@@ -137,6 +139,9 @@ walk: $(TOOLS_STAMP)
 
 twins: $(TOOLS_STAMP)
 	@$(BIN)/python -m tests.market.twins $(TWINS_ARGS)
+
+campaign: $(TOOLS_STAMP)
+	@$(BIN)/python -m tests.lab.sim.campaign $(CAMPAIGN_ARGS)
 
 model: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger sim model

@@ -473,7 +473,8 @@ class Machine:
                 self.world.send(connection, self, payload, bulk=bulk)
             case Disconnect(_, code, sentence):
                 target = connection.ends[1 - connection.side_of(self)]
-                if self.is_honest and isinstance(target, Machine) and target.is_honest:
+                is_between_honest = self.is_honest and isinstance(target, Machine) and target.is_honest
+                if is_between_honest and not self.world.lacks_seat(target.name, code):
                     self.world.evidence.breaches.append(
                         ("accusation", self.name, f"left the honest {target.name}: {code}, {sentence}")
                     )

@@ -385,6 +385,8 @@ class Run:
                 self._watch_idleness()
         if self.genesis.rules != FIRST_RULES and not scenario.beyond:
             execute_final_chain(self.genesis, evidence)
+        if self._business is not None:
+            evidence.breaches += [("business", "world", sentence) for sentence in self._business.findings()]
         return evidence
 
     def _may_idle(self) -> bool:

@@ -49,6 +49,10 @@ class Business(ABC):
     def ended(self, code: int) -> None:
         """Note the outcome of a transaction."""
 
+    def findings(self) -> Iterable[str]:
+        """Return the faults that the business itself finds in the evidence of the finished run."""
+        return ()
+
     @property
     def now_ms(self) -> int:
         """The true Unix time."""

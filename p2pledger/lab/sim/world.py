@@ -42,8 +42,8 @@ class World(Schedule):
         self.trace = trace if trace is not None else Trace()
         self.evidence = Evidence(seed, genesis.encode())
         self.machines: dict[str, Machine] = {}
-        self.unseated: set[bytes] = set()
-        """The keys of the nodes that have no seat for a while, and may then be refused."""
+        self.unseated: set[str] = set()
+        """The nodes that have no seat for a while, and may then be refused."""
         self.frames = 0
         self.timers = 0
         self._sessions = 0
@@ -120,7 +120,7 @@ class World(Schedule):
             if isinstance(place, Machine):
                 refusal = place.refusal_of(stranger)
                 if refusal is not None:
-                    has_no_seat = refusal[0] == "not_a_validator" and stranger.node_key in self.unseated
+                    has_no_seat = self.lacks_seat(stranger.name, refusal[0])
                     if place.is_honest and not self._is_byzantine(stranger) and not has_no_seat:
                         self.evidence.breaches.append(
                             ("admission", place.name, f"refused {stranger.name}: {refusal[0]}, {refusal[1]}")
@@ -147,6 +147,10 @@ class World(Schedule):
             return connection
         self.attach(one, connection)
         return connection
+
+    def lacks_seat(self, name: str, code: str) -> bool:
+        """Whether an honest node may be turned away with this code."""
+        return code == "not_a_validator" and name in self.unseated
 
     def _is_byzantine(self, identity: Identity) -> bool:
         """Byzantine nodes may be shut out: equivocators lose their seats, and public networks ban repeat offenders."""

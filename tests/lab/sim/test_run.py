@@ -23,7 +23,7 @@ from p2pledger.lab.sim.checkers import judge
 from p2pledger.lab.sim.market import Market, Order
 from p2pledger.lab.sim.run import Run, run_scenario, run_seed
 from p2pledger.lab.sim.scenario import FAULTS, Fault, Scenario
-from p2pledger.primitives.chain.versions import FIRST_RULES
+from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.errors import InvalidInput
 from tests.lab.sim.scenarios import blackouts, calm, split
 from tests.sizes import sized
@@ -77,6 +77,26 @@ def test_a_public_network_may_shun_a_villain() -> None:
     scenario = Scenario.draw(24, engine="poa")
     assert (scenario.profile, scenario.villains) == ("public", (("node-3", "impersonator"),))
     assert not run_scenario(scenario).violations
+
+
+@pytest.mark.parametrize(
+    ("options", "version"),
+    [({}, NEWEST_RULES), ({"rules": 5}, 5), ({"engine": "poa"}, FIRST_RULES), ({"engine": "dpos", "rules": 6}, 6)],
+)
+def test_simplex_runs_the_newest_rules_unless_others_are_asked_for(options: dict, version: int) -> None:
+    assert Run(Scenario.draw(0, **options)).genesis.rules == version
+
+
+@pytest.mark.parametrize("options", [{"rules": 2}, {"rules": 5, "engine": "pos"}, {"rules": 5, "business": True}])
+def test_rules_that_the_checkers_do_not_know_are_refused(options: dict) -> None:
+    with pytest.raises(InvalidInput, match="does not run"):
+        Scenario.draw(0, **options)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("engine", "rules"), [*(("simplex", each) for each in RULES_VERSIONS), ("dpos", NEWEST_RULES)])
+def test_the_reference_ledger_has_the_roots_of_each_rules_version(engine: str, rules: int) -> None:
+    assert not run_scenario(replace(calm(3, engine), rules=rules, offers=12)).violations
 
 
 def test_a_calm_network_settles_everything() -> None:

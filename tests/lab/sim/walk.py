@@ -13,6 +13,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from typing import TextIO
 
+from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.rules_in_force import activations
@@ -23,10 +24,13 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.run import Outcome, Run, run_scenario
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.lab.sim.timekeeper import POLL_US, Business
-from p2pledger.market.catalogue import FEATURES, check_invariants
+from p2pledger.market.catalogue import FEATURES
+from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.activation import ActivateRules
-from p2pledger.primitives.chain.transactions import Report, SetValidators
+from p2pledger.primitives.chain.blocks import Block, Header
+from p2pledger.primitives.chain.parameters import limits_of
+from p2pledger.primitives.chain.transactions import Report, SetValidators, SignedTransaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.names import account_of_key
@@ -35,6 +39,7 @@ from p2pledger.primitives.schema.forms import Operation
 from tests.market.market_world import account
 from tests.market.small_market import key
 from tests.market.walk import cross_ledger, stage
+from tests.market.walk.books.auditor import Auditor
 from tests.market.walk.episodes import draw_episode
 from tests.market.walk.room import KINDS, PEOPLE, Room, SeededDice
 from tests.market.walk.sessions import draw_session
@@ -45,8 +50,9 @@ REAL_STORAGE_EVERY = 5
 _STEPS = 8
 """Blocks of the walk in one seed, beside those of an episode or a trading session."""
 _MAX_PLAYED = 30
-_KINDS = [kind for kind in KINDS if kind not in (SetValidators, ActivateRules, Report)]
-"""The walk's draws of these three would break the assumptions of the network."""
+_OF_NETWORK = SetValidators, ActivateRules, Report
+"""The walk's draws of these would seat absent nodes, activate unknown rules, and forge an honest node's votes."""
+_KINDS = [kind for kind in KINDS if kind not in _OF_NETWORK]
 _BY_FEATURE = [kinds for feature in FEATURES if (kinds := [kind for kind in _KINDS if kind in feature.rules])]
 
 Weights = dict[str, int]
@@ -60,6 +66,7 @@ def draw_scenario(seed: int) -> Scenario:
 
 
 def run_walk(scenario: Scenario, transcript: TextIO | None = None) -> Outcome:
+    """Run a scenario with the walk's business, and check it."""
     with cached_rows():
         return run_scenario(scenario, transcript, market=WalkMarket(scenario), business=Walk)
 
@@ -124,6 +131,21 @@ class _Stage(stage.Stage):
         return self.earlier_rules or NEWEST_RULES
 
 
+class _Replay(stage.Stage):
+    """Executes and checks blocks under the headers of the final chain."""
+
+    final: Header
+
+    def header(self, time_ms: int) -> Header:
+        return self.final
+
+
+class _Room(Room):
+    def drawn(self, kind: type[Operation]) -> list[Operation]:
+        drawn = super().drawn(kind)
+        return self.drawn(self.pick(_KINDS)) if any(isinstance(each, _OF_NETWORK) for each in drawn) else drawn
+
+
 class _Walker(Walker):
     """Keeps each block for the network instead of executing it."""
 
@@ -141,7 +163,7 @@ class Walk(Business):
         genesis, seed = run.genesis, run.scenario.seed
         self._run, self._market, self._chance = run, run.market, stream(seed, "walk")
         self._stage = _Stage(genesis, self.state, self.state, Chainspec.of(genesis))
-        self._room = Room(self._stage, SeededDice(self._chance))
+        self._room = _Room(self._stage, SeededDice(self._chance))
         self._room.signs.update({account_of_key(pair.public_key): name for name, pair in run.market.node_keys.items()})
         self._walker = _Walker(self._stage, self._room)
         self._weights = run.market.weights[1:]
@@ -149,27 +171,43 @@ class Walk(Business):
         self._is_founded = False
         run.evidence.is_modelled = False
         for weights in run.market.weights:
-            self.world.unseated |= {key(name).public_key for name in run.market.node_names if name not in weights}
+            self.world.unseated.update(name for name in run.market.node_names if name not in weights)
 
     def ended(self, code: int) -> None:
         if code and not self._is_founded:
-            self._breach("progress", f"the founding of the market was refused: {Reason(code).title}")
+            sentence = f"the founding of the market was refused: {Reason(code).title}"
+            self.world.evidence.breaches.append(("progress", "world", sentence))
 
     def step(self) -> None:
         self.follow()
         is_waiting = self.world.now_us < self._next_us or self.height < self._next_height
         if not is_waiting and not any(client.waiting for client in self._run.clients):
             self._look()
-            if next(self._blocks, True):
-                for finding in check_invariants(self.state):
-                    self._breach("invariants", str(finding))
-                self.is_done = True
+            self.is_done = next(self._blocks, True) is not None
+            if self.is_done:
                 return
             self._submit(*self._walker.block)
         self.world.after(POLL_US, self.step)
 
-    def _breach(self, checker: str, sentence: str) -> None:
-        self.world.evidence.breaches.append((checker, "world", sentence))
+    def findings(self) -> list[str]:
+        """Apply the walk's own checks to the final chain, in the order and at the times that the network chose."""
+        evidence, genesis, spec = self.world.evidence, self.world.genesis, self._stage.spec
+        first, limits = genesis_state(genesis), limits_of(genesis.parameters)
+        audited = _Replay(genesis, first, first, spec, is_fast=True, auditor=Auditor(first))
+        finals = {claim.height: claim.block for claim in reversed(evidence.finals)}
+        try:
+            for changes in evidence.changes:
+                block = Block.decode(evidence.blocks[finals[changes.height]])
+                batches = [core.scan_batch(evidence.batches[name], spec.network_id, limits) for name in block.digests]
+                signed = [bytes(columns.transaction(at)) for columns in batches for at in range(columns.count)]
+                audited.final, audited.earlier_rules = block.header, block.header.protocol_version
+                audited.block(
+                    [(x, SignedTransaction.decode(x).transaction.operations) for x in signed], changes.time_ms
+                )
+            audited.add_up()
+        except AssertionError as error:
+            return [f"at height {audited.final.height}: {error}"]
+        return []
 
     @property
     def _epoch(self) -> int:

@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from p2pledger.market.features.programs.rows import Slot, WakeUp
+from p2pledger.market.features.programs.rows import Slot, Waiting, WakeUp
 from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.programs import (
@@ -104,6 +104,7 @@ class Programs:
             yield "a wake-up was lost, or stays after it has run"
         elif row is not None and vault.due_ms <= block.time_ms:
             may_wait = block.has_backlog or row.due_ms >= block.time_ms or any(block.after.rows(Postponed))
-            if not row.failures and not may_wait:
+            lacked_gas = any(key[41:73] == program for key, _ in block.after.rows(Waiting))
+            if not row.failures and not may_wait and not lacked_gas:
                 yield "a wake-up is overdue, and no failure is recorded"
             self._counts["programs: failed wake-ups that stayed"] += bool(row.failures)

@@ -1,0 +1,107 @@
+"""The campaign with the walk's business: a short one, its report, and faults that it must find."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.engine.ledger import rules_in_force
+from p2pledger.lab.sim.scenario import Scenario
+from p2pledger.market.catalogue import RULES
+from p2pledger.primitives.chain.transactions import SetValidators, Transfer
+from tests.lab.sim import campaign
+from tests.lab.sim.walk import WalkMarket, draw_scenario, run_walk
+from tests.sizes import sized
+
+
+def changing() -> Scenario:
+    """Return a network without faults that is upgraded, and in which a validator leaves and returns."""
+    for seed in range(1, 1_000, 3):
+        drawn = replace(draw_scenario(seed), faults=(), villains=(), real_storage=False, idle_s=0, bound_s=30)
+        if (drawn.validators, drawn.profile) == (3, "consortium"):
+            if [len(weights) for weights in WalkMarket(drawn).weights] == [3, 2, 3]:
+                return drawn
+    raise AssertionError("no such seed")
+
+
+def findings(scenario: Scenario) -> str:
+    return "\n".join(f"{violation.checker}: {violation.detail}" for violation in run_walk(scenario).violations)
+
+
+@pytest.mark.slow
+def test_a_short_campaign_has_no_violation_and_reaches_the_usual(capsys):
+    code = campaign.main(["--seeds", f"1..{sized(campaign.SHORT, full=300)}"])
+    assert code == 0, capsys.readouterr().out
+
+
+def test_validators_and_rules_change_while_business_is_open():
+    outcome = run_walk(changing())
+    assert not outcome.violations
+    assert {"change: validator unseated", "change: validator seated"} <= dict(outcome.reached).keys()
+    assert "change: rules upgraded with business open" in dict(outcome.reached)
+
+
+@pytest.mark.slow
+def test_a_seed_is_the_same_run_in_any_process():
+    """One process runs the seeds in the opposite order, so that no cache may carry anything from seed to seed."""
+    seeds, told = [changing().seed, 5, 6], []
+    script = (
+        "import sys\nfrom tests.lab.sim.walk import *\nfor x in sys.argv[1:]: print(run_walk(draw_scenario(int(x))))"
+    )
+    for hash_seed, order in (("1", seeds), ("4242", seeds[::-1])):
+        command, environment = [sys.executable, "-c", script, *map(str, order)], {"PYTHONHASHSEED": hash_seed}
+        told.append(subprocess.check_output(command, env=os.environ | environment, text=True).splitlines())
+    assert told[0] == told[1][::-1]
+    assert told[0][0] == str(run_walk(draw_scenario(seeds[0])))
+
+
+@pytest.mark.slow
+def test_an_upgrade_in_the_wrong_epoch_is_found(monkeypatch):
+    activations = rules_in_force.activations
+    monkeypatch.setattr(rules_in_force, "activations", lambda at: {x: y - 1 for x, y in activations(at).items()})
+    assert "does not follow its parent" in findings(changing())
+
+
+@pytest.mark.slow
+def test_validators_that_change_without_a_quorum_are_found(monkeypatch):
+    approved = SetValidators.approved
+    monkeypatch.setattr(SetValidators, "approved", lambda *given: approved(*given[:3], list(given[3])[:1]))
+    monkeypatch.setattr(sys.modules[type(RULES[SetValidators]).__module__], "approving_weight", lambda *_: 99)
+    assert "applies an operation 13 that the reference ledger refuses" in findings(changing())
+
+
+@pytest.mark.slow
+def test_a_rule_that_all_nodes_get_wrong_is_found_by_the_books_of_the_walk(monkeypatch):
+    rule = type(RULES[Transfer])
+    execute = rule.execute
+    monkeypatch.setattr(rule, "execute", lambda x, books, y, z: execute(x, books, replace(y, amount=y.amount + 1), z))
+    assert "business: world: at height" in findings(changing())
+
+
+def test_faulty_validators_stay_under_a_third_of_every_set():
+    for scenario in map(draw_scenario, range(300)):
+        sets = WalkMarket(scenario).weights
+        assert len(sets[-1]) == scenario.validators
+        for weights in sets:
+            assert 3 * sum(weights.get(name, 0) for name in scenario.faulty) < sum(weights.values())
+
+
+def test_a_campaign_names_what_it_did_not_reach():
+    names, _ = campaign.expected(5_000)
+    reached = Counter([*names, *campaign.OPERATION_NAMES[:170]])
+    assert campaign.missing(reached, 5_000) == []
+    assert f"never applied ({len(campaign.OPERATION_NAMES) - 170} of" in campaign.table(reached)
+    del reached["fault: wipe"], reached["operation: transfer"]
+    assert campaign.missing(reached, 5_000) == ["fault: wipe", "170 operations (only 169)"]
+    assert "transfer," in campaign.table(reached).partition("never applied")[2]
+
+
+@pytest.mark.parametrize("arguments", ["--seeds 5..1", "--seeds x", "--jobs 0", "--seeds 1..2 --trace unused"])
+def test_bad_arguments_are_refused(arguments):
+    with pytest.raises(SystemExit, match="2"):
+        campaign.main(arguments.split())
