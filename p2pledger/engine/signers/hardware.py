@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from pathlib import Path
@@ -33,6 +34,8 @@ _FAILURES: Final = {
 
 _accepted: Final[dict[Pkcs11Token, str]] = {}
 """Typed PINs that were right, so that a command with several keys in one token asks only once."""
+_logins: Final[dict[Pkcs11Token, threading.Lock]] = {}
+"""Keys of one token log in one after another, so that only the first one tries a wrong PIN."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +84,8 @@ class Pkcs11Key(ExternalSigner):
         key_file: Path | None = None,
     ) -> None:
         _require_text(label, "the label of a key")
-        self.token, self.label, self.rejections = token, label, pins.Rejections(key_file)
+        self.token, self.label = token, label
+        self.rejections = pins.Rejections(f"{token.module}\n{token.label}", key_file)
         self._generates, self._typed = generate, ""
         super().__init__([sys.executable, "-P", str(_DRIVER)], public_key, timeout_s=timeout_s)
         self._generates = False
@@ -103,6 +107,10 @@ class Pkcs11Key(ExternalSigner):
         if find_spec("pkcs11") is None:
             hint = "Run pip install '.[pkcs11]' in the clone"
             raise SignerFailed("a key in a hardware module needs python-pkcs11", hint=hint, code="missing_extra")
+        with _logins.setdefault(self.token, threading.Lock()):
+            return self._log_in()
+
+    def _log_in(self) -> bytes:
         pin = self.ask_pin()
         if pin in self.rejections:
             raise self._refusal({"code": "wrong_pin"}, "it was not sent again, which could lock the token")

@@ -1,7 +1,7 @@
 """Where a token's PIN comes from, and which PINs it has rejected.
 
 A token locks after a few wrong PINs, and a service that is restarted would use them up in seconds. So a rejection is
-recorded beside the key file, and no process offers that PIN again. The record holds two bytes of a salted hash: enough
+recorded in the key's folder, whose keys never offer it again. The record holds two bytes of a salted hash: enough
 to tell a corrected PIN from the rejected one, and too little to recover either.
 """
 
@@ -21,6 +21,10 @@ from p2pledger.primitives.errors import BadConfiguration, SignerFailed
 _SALT_BYTES: Final = 16
 _RECORD_BYTES: Final = _SALT_BYTES + 2
 _MAX_RECORDS: Final = 64
+_FILE: Final = "rejected-pins"
+
+_unwritten: Final[dict[str, bytes]] = {}
+"""By token, the records that no folder has taken."""
 
 
 def configured(token: str) -> str | None:
@@ -44,11 +48,11 @@ def typed(token: str) -> str:
 
 
 class Rejections:
-    """The rejected PINs of one key. Without a key file, or in a read-only folder, only this object remembers them."""
+    """The rejected PINs of a token. Without a key file, or in a read-only folder, only this process remembers."""
 
-    def __init__(self, key_file: Path | None) -> None:
-        self._path = None if key_file is None else key_file.absolute().with_name(f"{key_file.name}.rejected")
-        self._unwritten = b""
+    def __init__(self, token: str, key_file: Path | None) -> None:
+        self._token = token
+        self._path = None if key_file is None else key_file.absolute().with_name(_FILE)
         self._is_cleared = False
 
     @property
@@ -57,23 +61,24 @@ class Rejections:
         return self._path is not None and not self._is_cleared and not os.access(self._path.parent, os.W_OK)
 
     def __contains__(self, pin: str) -> bool:
-        data = self._unwritten + self._written()
+        data = _unwritten.get(self._token, b"") + self._written()
         records = (data[at : at + _RECORD_BYTES] for at in range(0, len(data), _RECORD_BYTES))
-        return any(record == _record(pin, record[:_SALT_BYTES]) for record in records)
+        return any(record == self._record(pin, record[:_SALT_BYTES]) for record in records)
 
     def add(self, pin: str) -> None:
-        record = _record(pin, os.urandom(_SALT_BYTES))
+        record = self._record(pin, os.urandom(_SALT_BYTES))
         if self._path is not None:
             with suppress(OSError):
                 data = record + self._written()[: (_MAX_RECORDS - 1) * _RECORD_BYTES]
                 with open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
                     file.write(data)
                 return
-        self._unwritten += record
+        _unwritten[self._token] = _unwritten.get(self._token, b"") + record
 
     def clear(self) -> None:
         """Allow each PIN one more try, at an operator's request."""
-        self._unwritten, self._is_cleared = b"", True
+        self._is_cleared = True
+        _unwritten.pop(self._token, None)
         if self._path is not None:
             with suppress(OSError):
                 self._path.unlink()
@@ -84,6 +89,5 @@ class Rejections:
                 return file.read(_MAX_RECORDS * _RECORD_BYTES)
         return b""
 
-
-def _record(pin: str, salt: bytes) -> bytes:
-    return (salt + sha256(salt + pin.encode()).digest())[:_RECORD_BYTES]
+    def _record(self, pin: str, salt: bytes) -> bytes:
+        return (salt + sha256(salt + f"{self._token}\n{pin}".encode()).digest())[:_RECORD_BYTES]

@@ -21,6 +21,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from tests.engine.consensus.test_simplex import FIRST, KEYPAIRS, TIMEOUT_MS, Desk
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
+from tests.sizes import sized
 
 
 class Flaky(Keypair):
@@ -74,7 +75,7 @@ def test_an_admitted_transaction_settles_once_the_signer_is_back(genesis, fails_
     assert (list(network.settled().values()), network.halted) == ([bytes(4)], [])
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(sized(2, full=20)))
 def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
     network, chance = FlakyNetwork(wire_versions=dict.fromkeys(range(4), 1 + seed % 2)), random.Random(seed)
     network.found()

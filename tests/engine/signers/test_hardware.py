@@ -2,9 +2,11 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +14,7 @@ import pytest
 
 from p2pledger import Pkcs11Token, SignerFailed, sync
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE
 from p2pledger.primitives.keys import verify
 from tests.cluster.institutions.market import market_in, ok, p2pledger
@@ -130,25 +133,41 @@ def test_each_mistake_has_its_own_error(device: Device, tmp_path: Path, monkeypa
 
 
 def test_a_wrong_pin_is_sent_once(device: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    def sign() -> str:
+    def sign(name: str = "alice") -> str:
         try:
-            KeyFile.load(file).keypair.sign(b"m")  # As each new process would.
+            KeyFile.load(tmp_path / f"{name}.json").keypair.sign(b"m")  # As each new process would.
         except SignerFailed as error:
             return error.code
         return "signed"
 
     file = tmp_path / "alice.json"
     ok("keys", "new", file, *device.options)
+    shutil.copy(file, tmp_path / "bob.json")
     (device.home / "pin").write_text("mistyped")
-    assert ([sign(), sign(), sign()], device.logins) == (["wrong_pin"] * 3, 2)
+    with ThreadPoolExecutor() as pool:
+        assert (list(pool.map(sign, ("alice", "bob", "alice"))), device.logins) == (["wrong_pin"] * 3, 2)
     assert (code_of("keys", "check", file), sign(), device.logins) == ("wrong_pin", "wrong_pin", 3)
-    (tmp_path / "alice.json.rejected").unlink()
+    (tmp_path / "rejected-pins").unlink()
     with monkeypatch.context() as patch:  # Permissions would not stop root.
         patch.setattr(os, "access", lambda path, mode: False)
         assert (sign(), device.logins) == ("pin_not_tried", 3)
     assert sign() == "wrong_pin"
     (device.home / "pin").write_text(PIN)
     assert sign() == "signed"
+    logins = device.logins
+    for _ in range(2):
+        with pytest.raises(SignerFailed, match="rejected the PIN"):
+            Pkcs11Token(device.home / "faulty.so", "ledger", "guessed").key("alice")
+    assert device.logins == logins + 1
+
+
+def test_a_typed_pin_is_asked_for_once(device: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = [PIN, "mistyped"]
+    monkeypatch.delenv(PIN_FILE_VARIABLE)
+    monkeypatch.setattr(pins, "typed", lambda token: answers.pop())
+    init = "node", "init", "A", "--address", "127.0.0.1:7400", "--role", "bank", "-d", tmp_path, *device.options
+    assert (code_of(*init), list(tmp_path.iterdir())) == ("wrong_pin", [])
+    assert ok(*init)["member_key"] == ok("keys", "check", tmp_path / "keys" / "A.json")["public_key"]
 
 
 def test_rekeying_and_restoring_generate_in_the_token(device: Device, tmp_path: Path) -> None:
