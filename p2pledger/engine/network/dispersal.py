@@ -16,6 +16,7 @@ cannot frame a relay. The assembled batch is validated like one that the maker s
 | over a third of the validators request the same piece | the maker suspends its relay, for twice as long each time |
 | a block names a batch that is under way | the fetch (``fetch.py``) waits, but only once |
 | the maker does not answer | the batch is dropped, and fetched if a block names it |
+| every node resends old batches during a stall | it sends only heads, or one hung leader would fill all uplinks |
 
 There is no erasure code. Tolerating a third of the relays that way would cost half as many bytes again, and a message
 from every validator for every batch, also while nothing fails.
@@ -59,6 +60,7 @@ _MAX_DIRECT_BYTES: Final = 262_144
 """Up to this many bytes, the copies of all own pending batches are no load worth another message delay."""
 _MAX_DIRECT_FACTOR: Final = 3
 """Nor are they up to this multiple of all makers' pending batches: then the makers share the load already."""
+_NO_RELAY: Final = bytes(RELAY_NAME_BYTES)
 _SUSPENSION_MS: Final = 30_000
 _MAX_SUSPENSION_MS: Final = 32 * _SUSPENSION_MS
 _GIVE_UP_TIMEOUTS: Final = 4
@@ -74,9 +76,10 @@ _COPIES_PER_ITEM: Final = 8
 
 @dataclass(slots=True)
 class _Sent:
-    """An own batch in pieces. ``askers``: by piece, the validators that have requested it."""
+    """A batch whose head this node has sent. ``askers``: by piece, the validators that have requested it."""
 
     digest: bytes
+    pieces_count: int
     relays: list[bytes]
     sent_ms: int
     askers: dict[int, set[bytes]] = field(default_factory=dict)
@@ -159,29 +162,33 @@ class Dispersal:
 
     # --- the maker --------------------------------------------------------------------------------------------------
 
-    def sends(self, digest: bytes, data: bytes) -> bool:
-        """Send a new batch of this node to all peers, and return True; or return False if it should go whole."""
+    def sends(self, digest: bytes, data: bytes, *, is_new: bool) -> bool:
+        """Send a batch to all peers and return True, or return False if it should go whole.
+
+        Of a batch that is not new, most peers need no piece. They get a head without relays, and request the rest.
+        """
         if len(data) < _MIN_BATCH_BYTES or len(self._node.validators) <= _MIN_RELAYS:
             return False
-        host, pool, validators = self._host, self._node.pool, self._node.validators
+        host, pool = self._host, self._node.pool
         receivers = {key: session for key, session in host.nodes.items() if self.speaks(session)}
-        able = [member.key for member in validators.members if member.key in receivers]
+        able = [member.key for member in self._node.validators.members if member.key in receivers]
         direct_bytes = pool.lane_bytes(self._key) * len(able)
-        is_loaded = direct_bytes > max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
-        if not is_loaded or len(able) < _MIN_RELAYS or not self._is_validator(self._key):
+        is_light = is_new and direct_bytes <= max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
+        if is_light or len(able) < _MIN_RELAYS or not self._is_validator(self._key):
             return False
         pieces = [data[at : at + BATCH_PIECE_BYTES] for at in range(0, len(data), BATCH_PIECE_BYTES)]
-        relays = self._choose_relays(able, len(pieces))
-        names = b"".join([relay[:RELAY_NAME_BYTES] for relay in relays])
+        relays = self._choose_relays(able, len(pieces)) if is_new else []
+        names = b"".join([relay[:RELAY_NAME_BYTES] for relay in relays]) or _NO_RELAY * len(pieces)
         head = BatchHead(digest, len(data), names, b"".join([sha256(piece).digest() for piece in pieces]))
         identifier, announcement = batch_head_id(self._key, head), head.encode()
+        self._sent.pop(identifier, None)
         if len(self._sent) >= _MAX_SENT:
             del self._sent[next(iter(self._sent))]
-        self._sent[identifier] = _Sent(digest, relays, host.now_ms)
+        self._sent[identifier] = _Sent(digest, len(pieces), relays, host.now_ms)
         # The relays come first, since their pieces have the longer way.
         host.put(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
-        for index, (relay, piece) in enumerate(zip(relays, pieces, strict=True)):
-            host.send(receivers[relay], Piece(identifier, index, piece), bulk=True)
+        for index, relay in enumerate(relays):
+            host.send(receivers[relay], Piece(identifier, index, pieces[index]), bulk=True)
         if older := [session for key, session in host.nodes.items() if key not in receivers]:
             whole = BatchMessage(data).encode()
             host.put(*[Send(session.number, whole, True) for session in older])
@@ -201,7 +208,7 @@ class Dispersal:
         sent, validators = self._sent.get(request.id), self._node.validators
         if not self._host.may_ask(session, len(request.indexes)) or sent is None:
             return
-        if any(index >= len(sent.relays) for index in request.indexes):
+        if any(index >= sent.pieces_count for index in request.indexes):
             raise PeerFault("the peer requested a piece that its head does not list", code="bad_piece")
         data = self._node.batch(sent.digest)
         if data is None:
@@ -209,7 +216,7 @@ class Dispersal:
         for index in request.indexes:
             piece = data[index * BATCH_PIECE_BYTES : (index + 1) * BATCH_PIECE_BYTES]
             self._host.send(session, Piece(request.id, index, piece), bulk=True)
-            if self._is_validator(session.key):
+            if sent.relays and self._is_validator(session.key):
                 askers = sent.askers.setdefault(index, set())
                 askers.add(session.key)
                 if 3 * len(askers) > len(validators):
@@ -238,9 +245,11 @@ class Dispersal:
         if not self._is_validator(session.key):  # It may be one in an epoch that this node has not reached.
             self._report_drop(session.key, "unknown_maker")
             return
+        if head.relay(0) == _NO_RELAY and self._node.pool.data(head.digest) is not None:
+            return
         queue = self._queues.setdefault(session.key, _Queue())
         if head.digest in queue.batches:
-            raise PeerFault("a batch was announced twice", code="bad_head")
+            return
         due_ms = host.now_ms + parameters.view_timeout_ms // 2
         assembly = _Assembly(batch_head_id(session.key, head), session, head, due_ms)
         self._assemblies[assembly.id] = queue.batches[head.digest] = assembly

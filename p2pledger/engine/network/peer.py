@@ -787,7 +787,7 @@ class Peer:
                 case StreamBatch(digest, data, is_new):
                     if is_new and self._routes is not None and self._routes.takes(digest, len(data)):
                         self.has_news = True
-                    elif not is_new or not self._dispersal.sends(digest, data):
+                    elif not self._dispersal.sends(digest, data, is_new=is_new):
                         self.spread(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
                     self._batches.want(digests, hints, self._dispersal.fetch_due_ms)

@@ -235,6 +235,37 @@ def test_a_node_that_gets_no_piece_fetches_the_batch_from_others():
     assert network.is_quiet
 
 
+def test_a_hung_leader_does_not_make_everybody_resend_whole_batches():
+    network = network_of()
+    node = network.peers[MAKER].node
+    leader = [key.public_key for key in NODE_KEYS].index(node.validators.members[node.validators.leader(node.view)].key)
+    maker = (leader + 1) % 10
+    network.is_dropped = lambda sender, receiver, payload: not isinstance(decode_message(payload), BatchHead | Piece)
+    transfers = submit(network, maker=maker)
+    network.run(100)
+    overheard = network.overhear()
+    network.run(1_500)
+    assert {sender for sender, _, _ in traffic(overheard, BatchHead)} == set(range(10)) - {leader}
+    assert not traffic(overheard, BatchMessage | Piece | WantPieces)
+    network.is_dropped = lambda sender, receiver, payload: False
+    network.run(10_000)
+    assert_settled_in_order(network, transfers)
+
+
+def test_a_batch_that_nobody_received_is_requested_after_its_head_is_resent():
+    network = network_of()
+    network.is_dropped = lambda sender, receiver, payload: True
+    transfers = submit(network)
+    network.run(100)
+    network.is_dropped = lambda sender, receiver, payload: False
+    overheard = network.overhear()
+    network.run(2_000)
+    assert {sender for sender, _, _ in traffic(overheard, WantPieces)} == set(range(1, 10))
+    assert_settled_in_order(network, transfers)
+    assert not logged(network, "relay_suspended")
+    assert not network.ended
+
+
 def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
     network = network_of()
 
@@ -308,7 +339,6 @@ HEAD, PIECES = invented(b"x" * 20_000, relay=2)
 @pytest.mark.parametrize(
     ("sender", "messages", "code"),
     [
-        (MAKER, [HEAD, HEAD], "bad_head"),
         (MAKER, [replace(HEAD, size_bytes=30_000)], "malformed"),
         (MAKER, [replace(HEAD, relays=b"")], "malformed"),
         (MAKER, [invented(bytes(PARAMETERS.max_batch_bytes + 1), relay=2)[0]], "too_large"),
