@@ -39,7 +39,7 @@ FORBIDDEN = {
     "client": "engine.consensus engine.node engine.network.peer engine.server",
     "client.api": "market",
     "client.access": "market",
-    "lab.sim": "engine.server client cluster",
+    "lab.sim": "client cluster",
 }
 """Package -> what it must not import, although it is below."""
 
@@ -267,7 +267,7 @@ def package(tmp_path: Path) -> Path:
         ("client/api/a.py", "from p2pledger.engine.network import peer", "must not import engine.network.peer"),
         ("client/api/a.py", "from p2pledger.market.move import move", "must not import market.move"),
         ("client/access/a.py", "import p2pledger.cluster.local", "client imports cluster.local"),
-        ("lab/sim/a.py", "import p2pledger.engine.server", "must not import engine.server"),
+        ("lab/sim/a.py", "import p2pledger.cluster.local", "must not import cluster"),
         ("cli/a.py", "from p2pledger import Cluster", "package root"),
         ("engine/node/a.py", "from . import pool", "relative import"),
         ("bazaar/a.py", "", "'bazaar' is in no layer"),

@@ -32,6 +32,7 @@ from p2pledger.primitives.chain.records import (
     ForgetRecord,
     ReceiptsRecord,
     Record,
+    TurnRecord,
     VoteRecord,
 )
 
@@ -199,7 +200,7 @@ class Disk:
                     self._receipts[record.height] = record
                 case ForgetRecord():
                     self._forget(record)
-                case VoteRecord():
+                case VoteRecord() | TurnRecord():
                     pass
                 case _:
                     self.breaches.append(f"{type(record).__name__} is no record")

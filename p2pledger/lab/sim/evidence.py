@@ -118,6 +118,46 @@ class BlockChanges:
     """4 bytes per transaction"""
 
 
+@dataclass(frozen=True, slots=True)
+class StoreContents:
+    """The rows in a node's files. ``snapshots`` says of each height whether its file is whole."""
+
+    finals: dict[int, bytes]
+    blocks: dict[bytes, bytes]
+    batches: dict[bytes, bytes]
+    receipts: dict[int, bytes]
+    certificates: tuple[bytes, ...]
+    votes: tuple[bytes, ...]
+    snapshots: dict[int, bool]
+    joined_height: int
+    """The snapshot from which it began, or 0."""
+    floor_view: int
+    """Votes below it are pruned."""
+
+
+@dataclass(frozen=True, slots=True)
+class Restart:
+    """The final blocks, open blocks, open batches and votes that a store had acknowledged, and what its start found."""
+
+    node: str
+    finals: dict[int, bytes]
+    blocks: tuple[bytes, ...]
+    batches: tuple[bytes, ...]
+    votes: tuple[bytes, ...]
+    found: StoreContents
+    may_vote: bool
+
+
+@dataclass(frozen=True, slots=True)
+class StoreAudit:
+    """A store at the end of a run, and the findings of the product's own ``verify``."""
+
+    node: str
+    found: StoreContents
+    keep_blocks: int
+    findings: tuple[str, ...]
+
+
 @dataclass(slots=True)
 class Evidence:
     """Everything of one run. ``blocks`` and ``batches`` are what honest nodes stored, by id and digest."""
@@ -165,6 +205,8 @@ class Evidence:
     """(transaction, height) of what Byzantine nodes reported to clients as final"""
     reached: Counter[str] = field(default_factory=Counter)
     """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
+    restarts: list[Restart] = field(default_factory=list)
+    audits: list[StoreAudit] = field(default_factory=list)
 
     def queue_peak(self, place: str, size_bytes: int, limit_bytes: int) -> None:
         known = self.queues.get(place)

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
@@ -33,6 +34,7 @@ from p2pledger.lab.sim.links import DISTRIBUTIONS, Cut, Delay, Weather
 from p2pledger.lab.sim.market import DIFFICULTY, Market, Order
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import ROUTINGS, Fault, Scenario, twin_of
+from p2pledger.lab.sim.storage_faults import STORAGE_FAULTS
 from p2pledger.lab.sim.timekeeper import Business, Timekeeper
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.lab.sim.world import Machine, PeerLike, World
@@ -133,9 +135,14 @@ class Run:
                     wire_version=1 if scenario.routing_of(name) == "wire version 1" else 2,
                 )
             )
+        self._storage = None
+        if scenario.real_storage:
+            from p2pledger.lab.sim.real_storage import RealStorage  # It loads the server.
+
+            self._storage = RealStorage(self.world, scenario)
         self.machines = list(self.world.machines.values())
         self._late = {name for fault in scenario.faults if fault.kind == "late" for name in fault.places}
-        gone = {name for fault in scenario.faults if fault.kind == "leave" for name in fault.places}
+        gone = {name for fault in scenario.faults if fault.kind in ("leave", "lying disk") for name in fault.places}
         self.honest = [machine for machine in self.machines if machine.is_honest and machine.name not in gone]
         """Those who are honest and still there at the end."""
         self.evidence.has_villains = bool(self._behaviours)
@@ -261,6 +268,9 @@ class Run:
     # Faults
 
     def _plan(self, number: int, fault: Fault) -> None:
+        if self._storage is not None and fault.kind in STORAGE_FAULTS:
+            self._storage.plan(fault)
+            return
         world, weather = self.world, self.world.weather
         machines = [world.machines[name] for name in fault.places if name in world.machines]
 
@@ -275,7 +285,7 @@ class Run:
                             continue
                         machine.crash()
                         if fault.kind == "wipe":
-                            machine.disk.wipe()
+                            machine.wipe()
                 case "leave":
                     machines[0].leave()
                 case "partition":
@@ -299,7 +309,7 @@ class Run:
                     machines[0].pause(fault.end_us - fault.begin_us)
                 case "slow disk":
                     machines[0].sync_us = fault.amount
-                case "late":
+                case "late" | "clock jump":
                     pass
                 case _:
                     raise AssertionError(f"no fault is called {fault.kind!r}")
@@ -343,6 +353,10 @@ class Run:
 
     def live(self) -> Evidence:
         """Let everything happen, and complete the evidence."""
+        with nullcontext() if self._storage is None else self._storage.mounted():
+            return self._live()
+
+    def _live(self) -> Evidence:
         scenario, world, evidence = self.scenario, self.world, self.world.evidence
         for machine in self.machines:
             if machine.name not in self._late:
@@ -383,6 +397,8 @@ class Run:
                     machine.leave()
             if may_idle:
                 self._watch_idleness()
+            if self._storage is not None:
+                self._storage.audit(self._advance_to)
         if self.genesis.rules != FIRST_RULES and not scenario.beyond:
             execute_final_chain(self.genesis, evidence)
         if self._business is not None:

@@ -21,6 +21,7 @@ from p2pledger.lab.sim.byzantine import TWINS, villains_of
 from p2pledger.lab.sim.injected_faults import PLANTS, Plant
 from p2pledger.lab.sim.links import DISTRIBUTIONS
 from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.storage_faults import LOSES_VOTES, draw_storage_faults
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS, Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.faults import NO_FAULTS, Faults
@@ -44,7 +45,7 @@ FAULTS: Final = (
     "late",
     "leave",
 )
-LOSES_SEAT: Final = ("wipe", "leave")
+LOSES_SEAT: Final = ("wipe", "leave", *LOSES_VOTES)
 """The faults after which a validator never votes again."""
 ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
 """Where a node sends its votes, and the argument ``routing`` of its peer."""
@@ -55,6 +56,8 @@ _DRIFTS_PPM: Final = (0, 0, 20, -20, 200, -200)
 _RATES: Final = (100_000, 100_000, 10_000, 1_000)
 _SECONDS: Final = {"simplex": 4}
 _SECONDS_OF_CHAINS: Final = 32
+_STORAGE_SECONDS: Final = 10
+"""Enough blocks for several snapshots between the faults."""
 _BUSINESS_SECONDS: Final = {"simplex": 10, "dpos": 240, "poa": 240}
 """Each step of the business waits for finality, which takes too many blocks under pow and pos."""
 _INTERVAL_MS: Final = 1_000
@@ -78,6 +81,7 @@ class Fault:
     all delays are ``amount`` times as long. duplicates: ``amount`` frames in a million come twice. slow: ``amount``
     bytes per millisecond.
     pause: the process stands still. slow disk: a sync takes ``amount`` microseconds.
+    ``lab.sim.storage_faults`` has the further kinds of real storage.
     """
 
     kind: str
@@ -194,6 +198,8 @@ class Scenario:
         elif business and not is_possible:
             hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant, --beyond and --rules"
             raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
+        if seconds is None and real_storage:
+            seconds = _STORAGE_SECONDS
         if seconds is None:
             seconds = (_BUSINESS_SECONDS if business else _SECONDS).get(engine, _SECONDS_OF_CHAINS)
         chance = stream(seed, "scenario") if engine == "simplex" else stream(seed, "scenario", engine)
@@ -235,6 +241,8 @@ class Scenario:
         if planted is not None or beyond:
             faults = [fault for fault in faults if fault.kind not in ("wipe", "leave", "late")]
             faults += _occasions(scenario, planted.occasion if planted is not None else "split", chance)
+        if real_storage:
+            faults += _storage_faults(scenario, faults, is_planted=planted is not None)
         scenario = replace(scenario, faults=tuple(sorted(faults, key=lambda fault: (fault.begin_us, fault.kind))))
         if engine == "simplex":
             scenario = replace(scenario, routing=_routing(validators, stream(seed, "routing")))
@@ -371,6 +379,17 @@ def _faults(scenario: Scenario, spare: int, chance: random.Random) -> list[Fault
                 pass
         faults.append(Fault(kind, begin_us, end_us, places, amount))
     return faults
+
+
+def _storage_faults(scenario: Scenario, others: list[Fault], *, is_planted: bool) -> list[Fault]:
+    if scenario.engine != "simplex" or scenario.beyond or is_planted:
+        hint = "Use --engine simplex, without --plant and --beyond"
+        raise InvalidInput("real storage does not run in this kind of simulation", hint=hint, code="usage")
+    faulty = replace(scenario, faults=tuple(others)).faulty
+    honest = [name for name in scenario.names[: scenario.validators] if name not in dict(scenario.villains)]
+    spare = scenario.assumption.adversaries(scenario.validators) - len(faulty)
+    drawn = draw_storage_faults(honest, spare, scenario.healed_us, stream(scenario.seed, "storage faults"))
+    return [Fault(*values) for values in drawn]
 
 
 def _occasions(scenario: Scenario, occasion: str, chance: random.Random) -> list[Fault]:

@@ -20,6 +20,7 @@ from p2pledger.lab.sim.checkers.delivery import check_delivery
 from p2pledger.lab.sim.checkers.finality import check_finality
 from p2pledger.lab.sim.checkers.idle import check_idle
 from p2pledger.lab.sim.checkers.progress import check_progress
+from p2pledger.lab.sim.checkers.storage import check_durability, check_stores
 from p2pledger.lab.sim.checkers.validity import check_validity
 from p2pledger.lab.sim.checkers.votes import check_votes
 from p2pledger.lab.sim.evidence import Evidence, Violation
@@ -34,6 +35,8 @@ CHECKERS: Final[tuple[tuple[str, Callable[[Evidence], list[str]]], ...]] = (
     ("progress", check_progress),
     ("bounds", check_bounds),
     ("idle", check_idle),
+    ("durability", check_durability),
+    ("storage", check_stores),
 )
 BOOKKEEPERS: Final[tuple[tuple[str, Callable[[Evidence, History], list[str]]], ...]] = (
     ("conservation", check_conservation),

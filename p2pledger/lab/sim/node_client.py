@@ -1,0 +1,102 @@
+"""The client through which a simulated node asks another one, as it does for state sync.
+
+It is the product's ``NodeQueries`` over a simulated link. A host is the name of a machine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from itertools import count
+from typing import Any, cast
+
+from p2pledger.engine.network.effects import CLIENT, Identity
+from p2pledger.engine.network.transport import CannotConnect
+from p2pledger.engine.rpc.connection import ConnectionLost
+from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.lab.sim import runtime
+from p2pledger.lab.sim.world import World
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, decode_message
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.keys import Keypair
+
+
+class _Client(NodeQueries):
+    def __init__(self, world: World, name: str) -> None:
+        self._world, self.name = world, name
+        self._viewing = cast(Any, runtime.Lock())
+        self._requests = count(1)
+        self._answers: dict[int, Answer | MarkedAnswer] = {}
+        self._news = runtime.Event()
+        self._node: Identity | None = None
+        self._is_lost = self.is_closed = False
+
+    @property
+    def node(self) -> Identity:
+        assert self._node is not None
+        return self._node
+
+    def check_loop(self) -> None:
+        pass
+
+    def session_opened(self, session: int, identity: Identity) -> None:
+        self._node = identity
+        self._news.set()
+        if self.is_closed:
+            self.hang_up()
+
+    def frame_arrived(self, session: int, payload: bytes) -> None:
+        self._world.trace.record(self._world.now_us, self.name, "received", session, payload)
+        if isinstance(message := decode_message(payload), Answer | MarkedAnswer):
+            self._answers[message.request] = message
+            self._news.set()
+
+    def session_closed(self, session: int) -> None:
+        self._is_lost = True
+        self._news.set()
+
+    def hang_up(self) -> None:
+        self.is_closed = True
+        if (connection := self._world.connection_of(self)) is not None:
+            self._world.close(connection)
+
+    async def _next_news(self) -> None:
+        if self._news.is_set():
+            self._news = runtime.Event()
+        await self._news.wait()
+
+    async def open(self, identity: Identity, host: str) -> None:
+        self._world.dial(self, identity, self._world.machines[host])
+        await self._next_news()
+        if self._node is None:
+            raise CannotConnect(f"{host} does not answer")
+
+    async def _read(self, kind: str, arguments: tuple[Value, ...]) -> Answer | MarkedAnswer:
+        request = next(self._requests)
+        if (connection := self._world.connection_of(self)) is not None:
+            self._world.send(connection, self, Query(request, kind, arguments).encode(), bulk=False)
+        while request not in self._answers:
+            if self._is_lost:
+                raise ConnectionLost(f"the session with node {self.node.name} ended")
+            await self._next_news()
+        return self._answers.pop(request)
+
+
+@dataclass(frozen=True, slots=True)
+class Connector:
+    """Stands in for the class ``NodeQueries``."""
+
+    world: World
+
+    @asynccontextmanager
+    async def connect(
+        self, host: str, port: int, genesis: Genesis, keypair: Keypair, *, name: str, node_key: bytes | None = None
+    ) -> AsyncIterator[NodeQueries]:
+        client = _Client(self.world, name)
+        try:
+            await client.open(Identity(keypair.public_key, CLIENT, name), host)
+            yield client
+        finally:
+            client.hang_up()

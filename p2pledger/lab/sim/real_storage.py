@@ -1,0 +1,185 @@
+"""The part of a run that is about real storage: the nodes' directories and settings, their faults, and the last audit.
+
+Damage stays within the promise: of each block, some honest archive keeps a good copy.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import fields
+from importlib import import_module
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import msgpack
+
+from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
+from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.engine.server import scrubbing
+from p2pledger.engine.storage import database, pruning, record_log
+from p2pledger.engine.storage.store import verify_directory
+from p2pledger.lab.sim import runtime
+from p2pledger.lab.sim.evidence import StoreAudit
+from p2pledger.lab.sim.machine import Machine
+from p2pledger.lab.sim.node_client import Connector
+from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.scenario import Fault, Scenario
+from p2pledger.lab.sim.storage_faults import CUT_PATHS
+from p2pledger.lab.sim.stored_machine import StoredMachine
+from p2pledger.lab.sim.stored_rows import damage_row, read_store
+from p2pledger.lab.sim.system_calls import intercepted
+from p2pledger.lab.sim.volume import Volume
+from p2pledger.lab.sim.world import World
+
+_SETTINGS: Final = (
+    (record_log, "LOG_BYTES", (32_768, 131_072)),
+    (record_log, "MAX_GROUP_BYTES", (2_048, 131_072, 131_072)),
+    (database, "CHECKPOINT_PAGES", (8, 64)),
+    (pruning, "_SLICE_BLOCKS", (2, 64)),
+    (scrubbing, "FIRST_PASS_S", (0.2, 1.0, 30.0)),
+)
+"""Each run draws one value of each. Small ones wrap the ring, fill it and checkpoint within seconds."""
+_SCRUB_PASS_US: Final = (6 * 3_600 + 600) * 1_000_000
+_START_US: Final = 5_000_000
+
+
+class RealStorage:
+    """Replaces the honest machines of a world that has not begun. They can run within ``mounted``."""
+
+    def __init__(self, world: World, scenario: Scenario) -> None:
+        self._world, self._chance = world, stream(scenario.seed, "real storage")
+        self._folder = TemporaryDirectory(prefix="p2pledger-sim-")
+        honest = [machine for machine in world.machines.values() if machine.is_honest]
+        at_risk = {*scenario.faulty, *(fault.places[0] for fault in scenario.faults if fault.kind == "new chain")}
+        safe = [machine.name for machine in honest if machine.name not in at_risk]
+        self._archives = self._chance.sample(safe, min(len(safe), self._chance.choice((1, 2, 2, 3))))
+        self._damaged: defaultdict[int, set[str]] = defaultdict(set)
+        """The nodes on which a height has been damaged."""
+        self._machines = {machine.name: self._stored(machine, scenario) for machine in honest}
+        world.machines.update(self._machines)
+
+    def _stored(self, machine: Machine, scenario: Scenario) -> StoredMachine:
+        chance, name, is_archive = self._chance, machine.name, machine.name in self._archives
+        others = (other for other in self._world.machines.values() if other.name == other.alias != name)
+        config = ServerConfig(
+            Path(self._folder.name).resolve() / name,
+            name,
+            peers=tuple(PeerAddress(other.keypair.public_key.hex(), other.name, 1) for other in others),
+            snapshot_every=chance.choice((3, 7, 20)) * (8 if scenario.business else 1),
+            from_snapshot=not is_archive and scenario.validators > 1 and chance.randrange(4) > 0,
+            keep_blocks=0 if is_archive and scenario.validators > 1 else chance.choice((0, 2, 8, 8)),
+        )
+        values = {each.name: getattr(machine, each.name) for each in fields(machine) if each.init}
+        del values["disk"]
+        volume = Volume(config.directory, stream(scenario.seed, "volume", name))
+        return StoredMachine(**values, config=config, volume=volume)
+
+    @contextmanager
+    def mounted(self) -> Iterator[None]:
+        """Put the simulator under the server's code. Afterwards the nodes and their files are gone."""
+        import_module("p2pledger.engine.server.state_sync")  # The server loads it on demand.
+        machines = self._machines.values()
+        with ExitStack() as stack:
+            stack.enter_context(self._folder)
+            stack.enter_context(intercepted([machine.volume for machine in machines]))
+            stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, Connector(self._world))))
+            for module, name, values in _SETTINGS:
+                stack.enter_context(runtime.replaced(module, name, self._chance.choice(values)))
+            for machine in machines:
+                stack.callback(machine.volume.close)
+                stack.callback(machine.stop)
+                write_node_directory(machine.config, self._world.genesis, machine.keypair, never_voted=True)
+            yield
+
+    # Faults
+
+    def plan(self, fault: Fault) -> None:
+        machine = self._machines[fault.places[0]]
+        self._world.at(fault.begin_us, lambda: self._begin(fault, machine))
+        self._world.at(fault.end_us, lambda: self._end(fault, machine))
+
+    def _begin(self, fault: Fault, machine: StoredMachine) -> None:
+        world, volume, has_struck = self._world, machine.volume, machine.is_up
+        world.trace.record(world.now_us, "world", fault.kind, fault.amount, machine.name.encode())
+        match fault.kind:
+            case "power cut":
+                volume.cut_at_sync(CUT_PATHS[fault.amount], self._chance.randrange(4))
+                return  # The machine counts it.
+            case "restart":
+                machine.stop()
+            case "new chain":
+                machine.stop()
+                machine.remove_chain()
+            case "full disk":
+                volume.is_full = True
+            case "lying disk":
+                volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
+                del world.evidence.honest[machine.keypair.public_key]
+            case "damaged row" | "damaged snapshot" | "damaged vote":
+                what = fault.kind.removeprefix("damaged ")
+                has_struck = has_struck and self._damage(machine, what)
+                if has_struck:
+                    machine.damaged.add(what)
+                    if fault.amount or what == "vote":
+                        machine.crash()
+        if has_struck:
+            world.evidence.reached[f"fault: {fault.kind}"] += 1
+
+    def _end(self, fault: Fault, machine: StoredMachine) -> None:
+        if fault.kind == "full disk":
+            machine.volume.is_full = False
+        elif fault.kind == "lying disk":
+            machine.crash()
+            machine.volume.lies = False
+        elif fault.kind == "power cut":
+            machine.volume.disarm()
+        (machine.start if self._chance.randrange(3) else machine.start_into_power_cut)()
+
+    def _damage(self, machine: StoredMachine, what: str) -> bool:
+        chance, volume = self._chance, machine.volume
+        stored = read_store(volume)
+        if what == "vote":
+            return bool(stored.votes) and damage_row(
+                volume, "votes.db", "votes", "data", chance.choice(stored.votes[-8:]), chance
+            )
+        if what == "snapshot":
+            if not stored.snapshots or len(self._machines) == 1:
+                return False
+            path = volume.directory / "snapshots" / f"{chance.choice(list(stored.snapshots)):020d}.snapshot"
+            volume.flip(path, chance.randrange(path.stat().st_size), chance.randrange(8))
+            return True
+        heights = [height for height in stored.finals if self._has_other_copy(height, machine.name)]
+        results = []
+        for height in chance.sample(heights, min(len(heights), 1 + chance.randrange(3))):
+            self._damaged[height].add(machine.name)
+            block = stored.finals[height]
+            rows = [("blocks", "id", block), ("receipts", "height", height), ("certificates", "block", block)]
+            rows += [("batches", "digest", one) for one in msgpack.unpackb(self._world.evidence.blocks[block])[1]]
+            results.append(damage_row(volume, "chain.db", *chance.choice(rows), chance))
+        return any(results)
+
+    def _has_other_copy(self, height: int, name: str) -> bool:
+        damaged = self._damaged[height]
+        others = (self._machines[other] for other in self._archives if other != name and other not in damaged)
+        return name not in damaged and any(other.disk.final_height >= height for other in others)
+
+    # The end
+
+    def audit(self, advance_to: Callable[[int], object]) -> None:
+        """After one more scrub pass, stop every node and read its files. Then each must start from them once more."""
+        world = self._world
+        machines = [machine for machine in self._machines.values() if machine.is_honest and not machine.has_halted]
+        for machine in machines:
+            machine.volume.disarm()
+        advance_to(world.now_us + _SCRUB_PASS_US)
+        for machine in machines:
+            machine.stop()
+            findings = tuple(map(str, verify_directory(machine.config.directory, name="simulator")))
+            audit = StoreAudit(machine.name, read_store(machine.volume), machine.config.keep_blocks, findings)
+            world.evidence.audits.append(audit)
+        for machine in machines:
+            machine.start()
+        advance_to(world.now_us + _START_US)

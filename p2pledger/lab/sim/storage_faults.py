@@ -1,0 +1,82 @@
+"""The further faults of a scenario on real storage, and the names under which a run counts what it has reached.
+
+power cut      at one of the next syncs of ``CUT_PATHS[amount]``
+restart        a clean stop
+full disk      no file can grow
+damaged row    a bit flips in a final block, or in its batch, receipts or certificate. Amount 1: then a crash
+damaged snapshot   the same in a snapshot
+new chain      the operator moves ``chain.db`` away and keeps the votes
+damaged vote   a bit flips in ``votes.db``, and the node crashes
+lying disk     syncs are ignored until the power fails. The node counts as Byzantine
+clock jump     the clocks of the places are wrong by ``amount`` ms, one after another
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+CUT_PATHS: Final = ("", "votes.db-records", "chain.db", "votes.db-wal", "snapshots", "snapshots")
+LOSES_VOTES: Final = ("damaged vote", "lying disk")
+STORAGE_FAULTS: Final = (
+    "power cut",
+    "restart",
+    "full disk",
+    "damaged row",
+    "damaged snapshot",
+    "new chain",
+    *LOSES_VOTES,
+)
+_KINDS: Final = ("power cut", "power cut", "power cut", "restart", "full disk", "new chain", "lying disk")
+_LENGTHS_US: Final = (100_000, 500_000, 2_000_000)
+_JUMPS_MS: Final = (5_000, 3_600_000, 86_400_000, -5_000, -86_400_000)
+
+USUAL: Final = (
+    "recovery: record log replayed",
+    "recovery: start from snapshot",
+    "recovery: snapshot",
+    "recovery: pruned",
+)
+"""Ten seeds on real storage reach these."""
+EXPECTED: Final = (
+    *USUAL,
+    *(f"fault: {kind}" for kind in (*STORAGE_FAULTS, "clock jump") if kind != "damaged row"),
+    *(f"fault: {fate}" for fate in ("killed process", "lost write", "torn write")),
+    *(f"fault: power cut in {path}" for path in ("votes.db-records", "chain.db-wal", "votes.db-wal", "snapshots")),
+    "fault: power cut at start",
+    "recovery: interrupted write rolled back",
+    "recovery: stop on full disk",
+    "recovery: snapshot_failed",
+    "recovery: snapshot_damaged",
+    "recovery: state_synced",
+    "recovery: observer without votes",
+)
+"""A few hundred seeds reach these. A recovery with the name of an event is counted when a node logs it."""
+
+
+def draw_storage_faults(
+    honest: Sequence[str], spare: int, healed_us: int, chance: random.Random
+) -> Iterator[tuple[str, int, int, tuple[str, ...], int]]:
+    """Yield the fields of each ``Fault``. ``spare`` more validators may lose their votes."""
+    once: set[str] = set()
+    for _ in range(3 + chance.randrange(8)):
+        kind, places, amount = chance.choice(_KINDS), (chance.choice(honest),), chance.randrange(2)
+        begin_us = chance.randrange(healed_us // 8, healed_us * 9 // 10)
+        end_us = chance.randrange(begin_us + 1, min(healed_us, begin_us + chance.choice(_LENGTHS_US)))
+        if kind in LOSES_VOTES:
+            if not spare:
+                continue
+            spare -= 1
+        elif kind in ("new chain", "clock jump"):
+            # A block that is not final may have only two honest copies. One clock alone must not be a quorum.
+            if kind in once or len(honest) < 3:
+                continue
+            once.add(kind)
+        if kind == "power cut":
+            amount = chance.randrange(len(CUT_PATHS))
+        if kind == "clock jump":
+            count, amount = 1 + chance.randrange(len(honest)), chance.choice(_JUMPS_MS)
+            yield kind, begin_us, end_us, tuple(chance.sample(honest, count)), amount
+        else:
+            yield kind, begin_us, end_us, places, amount

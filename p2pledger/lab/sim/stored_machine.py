@@ -1,0 +1,348 @@
+"""A machine that keeps its records as the server does: the server's own code on the real files of a ``Volume``.
+
+Each start enters ``serve.opened_node``, which recovers the store, fetches or loads a snapshot and makes the peer. The
+server's tasks then write snapshots, prune, scrub and repair (``runtime.py``). The machine stands in for the driver,
+which commits, and for the thread that transfers the record log.
+
+It also plays the operator: it restarts a node that has stopped for a full disk or for a reason whose message names a
+remedy. Every other stop is a violation.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, cast
+
+import msgpack
+
+from p2pledger.engine.application import or_default
+from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
+from p2pledger.engine.network.effects import Effect, Halt, Log, Persist, Started
+from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.serve import OpenNode, opened_node
+from p2pledger.engine.server.snapshots import Schedule
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.lab.sim import runtime
+from p2pledger.lab.sim.disk import Disk
+from p2pledger.lab.sim.evidence import Restart, StoreContents
+from p2pledger.lab.sim.machine import Machine, PeerLike
+from p2pledger.lab.sim.random_streams import stream
+from p2pledger.lab.sim.storage_faults import EXPECTED
+from p2pledger.lab.sim.stored_rows import read_store
+from p2pledger.lab.sim.volume import Volume
+from p2pledger.primitives.chain.records import FinalRecord, ForgetRecord, ReceiptsRecord, Record, VoteRecord
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
+
+_TRANSFER_US: Final = 200_000
+_RESTART_US: Final = 300_000
+_CAUGHT_UP_US: Final = 1_000_000
+_SYNCS_OF_A_START: Final = 12
+_BUGS: Final = ("pruning_refused", "state_sync_peer_lied", "snapshot_foreign", "scrub_failed", "later_vote_known")
+"""Events that a node logs only after damage."""
+
+
+class Acknowledged(Disk):
+    """The records whose commit has returned. The node never reads them: they are what its files must hold."""
+
+    def __init__(self, commit: Callable[[Sequence[Record]], None], blocks: Mapping[bytes, bytes]) -> None:
+        """``blocks`` has those of all nodes, by id."""
+        super().__init__()
+        self._commit, self._all_blocks = commit, blocks
+
+    def block(self, block_id: bytes) -> bytes | None:
+        return self._all_blocks.get(block_id)
+
+    def end_sync(self) -> int:
+        if self._syncing:
+            self._commit(self._syncing)
+        return super().end_sync()
+
+    def abandon(self) -> None:
+        """Drop what is not acknowledged. The files may have kept it, and with it the permission to forget."""
+        for record in self._syncing:
+            if isinstance(record, ForgetRecord):
+                self._forget(record)
+        self._waiting, self._syncing = [], []
+
+    def forget_chain(self) -> None:
+        self._clear_chain()
+
+    def restart(self, name: str, found: StoreContents, *, may_vote: bool) -> Restart:
+        """Return what was promised beside what a start has found, and go on from the latter."""
+        finals = {height: block for height, block in enumerate(self._finals, 1) if block}
+        votes = tuple(vote.data for vote in self._votes.values())
+        restart = Restart(name, finals, tuple(self._open_blocks), tuple(self._open_batches), votes, found, may_vote)
+        for height in range(len(self._finals) + 1, max(found.finals, default=0) + 1):
+            self._finals.append(found.finals.get(height, b""))
+            if height in found.receipts:
+                self._receipts[height] = ReceiptsRecord(height, self._finals[-1], found.receipts[height])
+        self._open_blocks, self._open_batches, self._may_vote = {}, {}, may_vote
+        return restart
+
+    def adopt_votes(self, votes: Iterable[bytes]) -> None:
+        """Votes that survived a crash without an acknowledgement are durable, and may be sent."""
+        for data in votes:
+            _, epoch, view, kind, block, _, _ = msgpack.unpackb(data)
+            self._votes.setdefault((epoch, view, kind), VoteRecord(epoch, view, kind, block, data))
+
+    def _apply_final(self, record: FinalRecord) -> None:
+        if record.height == len(self._finals) + 1:
+            self._finals.append(record.block)
+        elif record.height > len(self._finals) or self._finals[record.height - 1] != record.block:
+            self.breaches.append(f"the store took a wrong final block at height {record.height}")
+        self._open_blocks.pop(record.block, None)
+        data = self.block(record.block)
+        for digest in () if data is None else msgpack.unpackb(data)[1]:
+            self._open_batches.pop(digest, None)
+
+
+@dataclass(eq=False, kw_only=True)
+class StoredMachine(Machine):
+    """``config`` names the directory of ``volume``, which holds a node that has never run."""
+
+    config: ServerConfig
+    volume: Volume
+    disk: Acknowledged = field(init=False)
+    node: OpenNode | None = None
+    damaged: set[str] = field(default_factory=set)
+    """What has been damaged here: ``row``, ``snapshot`` or ``vote``."""
+    _process: runtime.Process | None = None
+    _is_transfer_due: bool = False
+
+    def __post_init__(self) -> None:
+        Machine.__post_init__(self)
+        self.disk = Acknowledged(self._commit, self.world.evidence.blocks)
+        self._storage_chance = stream(self.world.seed, "storage", self.name)
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it has a process. It is up only when that has opened the node."""
+        return self._process is not None
+
+    def _reach(self, name: str) -> None:
+        self.world.evidence.reached[name] += 1
+
+    def _anonymous(self, text: object) -> str:
+        return str(text).replace(f"{self.volume.directory.parent}/", "")
+
+    # The process
+
+    def start(self) -> None:
+        self.dies_writing = False
+        if self.is_running or self.has_halted:
+            return
+        self.incarnation += 1
+        self._process = runtime.Process(self.world, self._storage_chance, self._fail)
+        self._process.after_step = self._notice_power_cut
+        self._process.start(self._serve())
+
+    def start_into_power_cut(self) -> None:
+        if not self.is_running:
+            self.volume.cut_at_sync("", self._storage_chance.randrange(_SYNCS_OF_A_START))
+        self.start()
+
+    async def _serve(self) -> None:
+        directory = self.config.directory
+        has_crashed = (directory / "votes.db-records").exists()
+        journal = Journal(directory.with_suffix(".log"), level="critical")
+        journal.listeners.append(self._heard)
+        clock = Clock(lambda: self.now_ms / 1_000)
+        try:
+            async with opened_node(self.config, journal, clock, or_default(None), None) as node:
+                with suppress(runtime.Cancelled):  # A stop in good order. After a crash it leaves no trace.
+                    async with runtime.open_nursery() as nursery:
+                        self._nursery = cast(Any, nursery)
+                        self.world.after(0, partial(self._go_up, node, self.incarnation, has_crashed=has_crashed))
+                        await runtime.Event().wait()
+        finally:
+            journal.close()
+
+    def _go_up(self, node: OpenNode, incarnation: int, *, has_crashed: bool) -> None:
+        if self.incarnation != incarnation or not self.is_running:
+            return
+        found, store = read_store(self.volume), node.store
+        restart = self.disk.restart(self.name, found, may_vote=store.knows_votes)
+        if self.is_honest:
+            self.world.evidence.restarts.append(restart)
+            self.disk.adopt_votes(found.votes if store.knows_votes and "vote" not in self.damaged else ())
+        self._noted_height = max(self._noted_height, found.joined_height - 1)
+        self._note_finals()
+        for path, is_taken in (
+            ("record log replayed", has_crashed),
+            ("start from snapshot", any(height <= store.final_height for height in found.snapshots)),
+            ("observer without votes", not store.knows_votes),
+        ):
+            if is_taken:
+                self._reach(f"recovery: {path}")
+        if store.knows_votes and not store.may_vote:
+            self._restart_when_caught_up()
+        node.snapshots.schedule = Schedule(cpu_s=lambda: 0.0)
+        self.node, self.peer = node, cast(Peer, node.peer)
+        node.start_storage_tasks(self._nursery)
+        self._step(Started())
+
+    def _restart_when_caught_up(self) -> None:
+        """As the node's warning asks, when its ``chain.db`` is older than its pruned votes."""
+
+        def look(node: OpenNode) -> None:
+            if node.store.is_below_pruned_votes():
+                self._later(_CAUGHT_UP_US, look)
+            else:
+                self.stop()
+                self.world.after(_RESTART_US, self.start)
+
+        self._later(_CAUGHT_UP_US, look)
+
+    def _later(self, delay_us: int, action: Callable[[OpenNode], None]) -> None:
+        """Act unless the process has ended by then."""
+        incarnation = self.incarnation
+
+        def act() -> None:
+            if self.incarnation == incarnation and self.node is not None:
+                try:
+                    action(self.node)
+                except Exception as error:
+                    self._fail(error)
+
+        self.world.after(delay_us, act)
+
+    def stop(self) -> None:
+        """End the process in good order, with everything stored that the peer has handed over."""
+        self.finish_writing()
+        self._end_process()
+
+    def crash(self) -> None:
+        if not self.is_running:
+            return
+        volume, chance = self.volume, self._storage_chance
+        if self.disk.is_syncing and not volume.is_frozen:
+            volume.cut_at_sync("", 0)
+            with suppress(P2PLedgerError):
+                self.disk.end_sync()
+            self._note_finals()
+        volume.freeze(loses_power=volume.lies or bool(chance.randrange(3)))
+        self._reach(f"fault: {volume.fate}")
+        if volume.cut_in:
+            self._reach(f"fault: power cut in {volume.cut_in}" if self.is_up else "fault: power cut at start")
+        self.world.trace.record(self.world.now_us, self.name, "crash", 0, f"{volume.fate} {volume.cut_in}".encode())
+        self._end_process()
+
+    def _notice_power_cut(self) -> None:
+        if self.volume.is_frozen:
+            self.crash()
+            self.world.after(self._storage_chance.randrange(_RESTART_US), self.start)
+
+    def _end_process(self) -> None:
+        process, self.node, self._is_transfer_due = self._process, None, False
+        self.disk.abandon()
+        self._vanish()
+        errors, self._process = [] if process is None else process.end(), None
+        for error in errors:
+            if not isinstance(error, P2PLedgerError):
+                Machine._fail(self, error)
+        if self.volume.is_frozen:
+            self.volume.thaw()
+
+    def _fail(self, error: Exception) -> None:
+        if self.volume.is_frozen:
+            self._notice_power_cut()
+            return
+        if not isinstance(error, P2PLedgerError):
+            Machine._fail(self, error)
+            self._end_process()
+            return
+        sentence = self._anonymous(f"{error.code}: {error}")
+        self.world.trace.record(self.world.now_us, self.name, "stopped", 0, sentence.encode())
+        self._end_process()
+        if remedy := self._apply_remedy(error):
+            self._reach(f"recovery: {remedy}")
+            self.world.after(_RESTART_US, self.start)
+            return
+        self.has_halted = True
+        if self.is_honest:
+            self.world.evidence.breaches.append(("halt", self.name, sentence))
+
+    def _apply_remedy(self, error: P2PLedgerError) -> str:
+        """Do what the error asks of the operator, and return its name. Empty if the node should not have stopped."""
+        if isinstance(error, StorageFailed) and self.volume.refusals:
+            self.volume.refusals = 0
+            return "stop on full disk"
+        if error.code == "blocks_pruned":  # The archive was out of reach.
+            return "stop without blocks"
+        if isinstance(error, DamagedStore) and "vote" in self.damaged and "votes.db" in error.where:
+            self._remove("votes.db*")
+            return "votes moved away"
+        return ""
+
+    def _remove(self, *patterns: str) -> None:
+        for path in [path for pattern in patterns for path in self.config.directory.glob(pattern)]:
+            (shutil.rmtree if path.is_dir() else Path.unlink)(path)
+        with self.volume.shielded():
+            self.volume.sync(self.config.directory)
+
+    def remove_chain(self) -> None:
+        """Move ``chain.db`` away. The process must have ended."""
+        self._remove("chain.db*")
+        self.disk.forget_chain()
+        self._noted_height = 0
+
+    def wipe(self) -> None:
+        self.remove_chain()
+        self._remove("votes.db*", "snapshots", "scrub.json", NEVER_VOTED_FILE)
+        self.disk.wipe()
+
+    # The driver's part
+
+    def _obey(self, effect: Effect) -> None:
+        node = self.node
+        assert node is not None
+        match effect:
+            case Halt(code, sentence):
+                self._fail(NodeStopped(sentence, code=code))
+                return
+            case Persist(records):
+                node.archive.hold(records)
+                if self.is_honest and not self.disk.may_vote and any(type(one) is VoteRecord for one in records):
+                    self.world.evidence.breaches.append(("votes", self.name, "it votes although it has lost votes"))
+            case Log(level, event, fields):
+                node.journal.write(level, event, fields)
+                return
+        Machine._obey(self, effect)
+
+    def _heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+        if self.volume.is_frozen or event in ("starting", "ended"):
+            return
+        fields = tuple((name, self._anonymous(value)) for name, value in fields)
+        Machine._obey(self, Log(level, event, fields))
+        sentence = str(dict(fields).get("sentence"))
+        if event == "store_note":
+            event = "interrupted write rolled back" if "was interrupted" in sentence else ""
+        if f"recovery: {event}" in EXPECTED:
+            self._reach(f"recovery: {event}")
+        if event in _BUGS and self.is_honest and not self.damaged:
+            self.world.evidence.breaches.append(("storage", self.name, f"{event}: {sentence}"))
+
+    def _apply(self, peer: PeerLike, call: Callable[[], list[Effect]], *, in_turn: bool) -> None:
+        Machine._apply(self, peer, call, in_turn=in_turn)
+        if self.node is not None:
+            self.node.start_due_snapshot(self._nursery)
+
+    def _commit(self, records: Sequence[Record]) -> None:
+        assert self.node is not None
+        self.node.store.append(records)
+        self.node.archive.release(records)
+        if not self._is_transfer_due:
+            self._is_transfer_due = True
+            self._later(self._storage_chance.randrange(_TRANSFER_US), self._transfer)
+
+    def _transfer(self, node: OpenNode) -> None:
+        self._is_transfer_due = False
+        node.store.transfer()
+        self._notice_power_cut()

@@ -1,0 +1,68 @@
+"""Reads a node's files with SQLite alone, for the checkers, and finds the bytes of a row in order to damage them."""
+
+from __future__ import annotations
+
+import random
+import sqlite3
+from contextlib import closing
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+from p2pledger.lab.sim.evidence import StoreContents
+from p2pledger.lab.sim.volume import Volume
+
+_PAGE_BYTES: Final = 4_096
+_LINK_BYTES: Final = 4
+"""An overflow page begins with the number of the next one."""
+
+
+def _rows(path: Path, sql: str, *values: object) -> list[Any]:
+    with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True)) as file:
+        return file.execute(sql, values).fetchall()
+
+
+def _number(column: bytes) -> int:
+    return int.from_bytes(column[:8], "big")
+
+
+def read_store(volume: Volume) -> StoreContents:
+    """Return the rows of the databases as they are. The record log must have been transferred."""
+    directory = volume.directory
+    with (
+        volume.shielded(),
+        closing(sqlite3.connect(directory / "chain.db")) as chain,
+        closing(sqlite3.connect(directory / "votes.db")) as votes,
+    ):
+        meta = dict(chain.execute("SELECT name, value FROM meta")) | dict(votes.execute("SELECT name, value FROM meta"))
+        snapshots = {int(path.stem): path.read_bytes() for path in sorted(directory.glob("snapshots/*.snapshot"))}
+        return StoreContents(
+            finals=dict(chain.execute("SELECT height, block FROM finals")),
+            blocks=dict(chain.execute("SELECT id, data FROM blocks")),
+            batches=dict(chain.execute("SELECT digest, data FROM batches")),
+            receipts=dict(chain.execute("SELECT height, codes FROM receipts")),
+            certificates=tuple(data for [data] in chain.execute("SELECT data FROM certificates")),
+            votes=tuple(data for [data] in votes.execute("SELECT data FROM votes")),
+            snapshots={height: sha256(data[:-32]).digest() == data[-32:] for height, data in snapshots.items()},
+            joined_height=_number(meta.get("joined", b"")),
+            floor_view=_number(meta.get("floor", b"")),
+        )
+
+
+def damage_row(volume: Volume, file: str, table: str, column: str, key: object, chance: random.Random) -> bool:
+    """Flip a bit in the last column or the checksum of a row of an open database. False if the row is not found."""
+    path, share, bit = volume.directory / file, chance.random(), chance.randrange(8)
+    with volume.shielded():
+        _rows(path, "PRAGMA wal_checkpoint(TRUNCATE)")
+        found = _rows(path, f"SELECT * FROM {table} WHERE {column} = ? ORDER BY rowid DESC LIMIT 1", key)
+    if not found:
+        return False
+    (*_, value, checksum), content = found[0], path.read_bytes()
+    is_damaged, at = False, -1
+    while (at := content.find(checksum, at + 1)) >= 0:  # Free space may hold old copies.
+        end = at + len(checksum)
+        tail = (value + checksum)[-max(len(checksum), (end - 1) % _PAGE_BYTES + 1 - _LINK_BYTES) :]
+        if content.endswith(tail, 0, end):
+            volume.flip(path, end - 1 - int(share * len(tail)), bit)
+            is_damaged = True
+    return is_damaged
