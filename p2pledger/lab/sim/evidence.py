@@ -119,6 +119,17 @@ class BlockChanges:
 
 
 @dataclass(frozen=True, slots=True)
+class ClockReading:
+    """An honest node's clocks when it voted to notarise a block. ``limit_ms``: its Unix time plus ``max_drift_ms``."""
+
+    time_us: int
+    node: str
+    block: bytes
+    steady_ms: int
+    limit_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class StoreContents:
     """The rows in a node's files. ``snapshots`` says of each height whether its file is whole."""
 
@@ -205,6 +216,7 @@ class Evidence:
     """(transaction, height) of what Byzantine nodes reported to clients as final"""
     reached: Counter[str] = field(default_factory=Counter)
     """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
+    readings: list[ClockReading] = field(default_factory=list)
     restarts: list[Restart] = field(default_factory=list)
     audits: list[StoreAudit] = field(default_factory=list)
 

@@ -32,6 +32,7 @@ import msgpack
 from p2pledger import core
 from p2pledger.engine.network.effects import (
     VALIDATOR,
+    ClockSet,
     Compute,
     Computed,
     Disconnect,
@@ -55,12 +56,20 @@ from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.tracing import Moment
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.disk import Disk
-from p2pledger.lab.sim.evidence import Evidence, FinalClaim, RootClaim, VoteSent
+from p2pledger.lab.sim.evidence import ClockReading, Evidence, FinalClaim, RootClaim, VoteSent
 from p2pledger.lab.sim.links import Lane
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, BlockRecord, CertificateRecord, must_be_durable
+from p2pledger.primitives.chain.records import (
+    LAZY_MS,
+    BatchRecord,
+    BlockRecord,
+    CertificateRecord,
+    VoteRecord,
+    must_be_durable,
+)
+from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.keys import Keypair
 
 _WORKERS = 2
@@ -198,6 +207,9 @@ class Machine:
     """When the timer is to fire, by its own clock."""
     wire_version: int = WIRE_VERSIONS[0]
     """The newest version of the protocol that it speaks."""
+    _clock_error_ms: int = 0
+    _told_error_ms: int = 0
+    """The error of the clock as the peer has read it last."""
 
     def __post_init__(self) -> None:
         self._chance = stream(self.world.seed, "machine", self.name)
@@ -213,7 +225,7 @@ class Machine:
 
     @property
     def now_ms(self) -> int:
-        """Unix time by this machine's own clock."""
+        """This machine's steady clock. It shows Unix time, with a small error."""
         return self.world.genesis.time_ms + self.skew_ms + self._by_own_clock(self.world.now_us) // 1_000
 
     def _by_own_clock(self, time_us: int) -> int:
@@ -224,6 +236,11 @@ class Machine:
         self.skew_ms += by_ms
         if self.is_up:
             self._obey(SetTimer(self._timer_ms))
+
+    def set_clock_error(self, error_ms: int) -> None:
+        """Set the machine's Unix time so far ahead of its steady clock. Simplex only."""
+        self._clock_error_ms = error_ms
+        self._happen(ClockSet(error_ms))
 
     def refusal_of(self, stranger: Identity) -> tuple[str, str] | None:
         assert self.peer is not None, "a machine that is down was asked"
@@ -242,6 +259,12 @@ class Machine:
         except Exception as error:
             self._fail(error)
             return
+        self._begin()
+
+    def _begin(self) -> None:
+        self._told_error_ms = 0
+        if self._clock_error_ms:
+            self._step(ClockSet(self._clock_error_ms), more=True)
         self._step(Started())
 
     def crash(self) -> None:
@@ -372,6 +395,9 @@ class Machine:
                 world.trace.record(world.now_us, self.name, "opened", session, identity.name.encode())
             case SessionClosed(session):
                 world.trace.record(world.now_us, self.name, "closed", session)
+            case ClockSet(offset_ms):
+                self._told_error_ms = offset_ms
+                world.trace.record(world.now_us, self.name, "clock", offset_ms)
             case Computed(job, _):
                 world.trace.record(world.now_us, self.name, "computed", job)
             case _:
@@ -616,6 +642,11 @@ class Machine:
                 evidence.batches[record.digest] = record.data
             elif isinstance(record, CertificateRecord):
                 evidence.certificates.setdefault(record.data, self.name)
+            elif isinstance(record, VoteRecord) and record.kind == VoteKind.NOTARISE:
+                limit_ms = self.now_ms + self._told_error_ms + self.world.genesis.parameters.max_drift_ms
+                evidence.readings.append(
+                    ClockReading(self.world.now_us, self.name, record.block, self.now_ms, limit_ms)
+                )
 
     def _note_finals(self) -> None:
         """What became final on the disk. Before that nobody has been told, and a crash may still undo it."""

@@ -42,7 +42,8 @@ _SETTINGS: Final = (
     (scrubbing, "FIRST_PASS_S", (0.2, 1.0, 30.0)),
 )
 """Each run draws one value of each. Small ones wrap the ring, fill it and checkpoint within seconds."""
-_SCRUB_PASS_US: Final = (6 * 3_600 + 600) * 1_000_000
+_SCRUB_US: Final = 150_000_000
+"""Time for the last scrub pass to begin, and for a failed repair to be tried again."""
 _START_US: Final = 5_000_000
 
 
@@ -51,6 +52,7 @@ class RealStorage:
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world, self._chance = world, stream(scenario.seed, "real storage")
+        self._healed_us = scenario.healed_us
         self._folder = TemporaryDirectory(prefix="p2pledger-sim-")
         honest = [machine for machine in world.machines.values() if machine.is_honest]
         at_risk = {*scenario.faulty, *(fault.places[0] for fault in scenario.faults if fault.kind == "new chain")}
@@ -88,6 +90,10 @@ class RealStorage:
             stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, Connector(self._world))))
             for module, name, values in _SETTINGS:
                 stack.enter_context(runtime.replaced(module, name, self._chance.choice(values)))
+            # A scrub pass that ends before the faults do is followed by one after them.
+            early_passes = stack.enter_context(ExitStack())
+            early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))
+            self._world.at(self._healed_us + _START_US, early_passes.close)
             for machine in machines:
                 stack.callback(machine.volume.close)
                 stack.callback(machine.stop)
@@ -169,12 +175,12 @@ class RealStorage:
     # The end
 
     def audit(self, advance_to: Callable[[int], object]) -> None:
-        """After one more scrub pass, stop every node and read its files. Then each must start from them once more."""
+        """After the last scrub pass, stop every node and read its files. Then each must start from them once more."""
         world = self._world
         machines = [machine for machine in self._machines.values() if machine.is_honest and not machine.has_halted]
         for machine in machines:
             machine.volume.disarm()
-        advance_to(world.now_us + _SCRUB_PASS_US)
+        advance_to(world.now_us + _SCRUB_US)
         for machine in machines:
             machine.stop()
             findings = tuple(map(str, verify_directory(machine.config.directory, name="simulator")))

@@ -309,7 +309,9 @@ class Run:
                     machines[0].pause(fault.end_us - fault.begin_us)
                 case "slow disk":
                     machines[0].sync_us = fault.amount
-                case "late" | "clock jump":
+                case "clock jump":
+                    machines[0].set_clock_error(fault.amount)
+                case "late":
                     pass
                 case _:
                     raise AssertionError(f"no fault is called {fault.kind!r}")
@@ -333,6 +335,8 @@ class Run:
                         machine.start()
                 case "partition" | "one-way" | "flapping":
                     world.heal(number)
+                case "clock jump":
+                    machines[0].set_clock_error(0)
                 case "storm":
                     weather.loss_per_million = weather.reset_per_million = 0
                 case "surge":

@@ -8,7 +8,7 @@ damaged snapshot   the same in a snapshot
 new chain      the operator moves ``chain.db`` away and keeps the votes
 damaged vote   a bit flips in ``votes.db``, and the node crashes
 lying disk     syncs are ignored until the power fails. The node counts as Byzantine
-clock jump     the clocks of the places are wrong by ``amount`` ms, one after another
+clock jump     the clock is wrong by ``amount`` ms. Several machines have it one after another
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ STORAGE_FAULTS: Final = (
     "new chain",
     *LOSES_VOTES,
 )
-_KINDS: Final = ("power cut", "power cut", "power cut", "restart", "full disk", "new chain", "lying disk")
+_KINDS: Final = ("power cut", "power cut", "power cut", "restart", "full disk", "new chain", "lying disk", "clock jump")
 _LENGTHS_US: Final = (100_000, 500_000, 2_000_000)
 _JUMPS_MS: Final = (5_000, 3_600_000, 86_400_000, -5_000, -86_400_000)
 
@@ -77,6 +77,9 @@ def draw_storage_faults(
             amount = chance.randrange(len(CUT_PATHS))
         if kind == "clock jump":
             count, amount = 1 + chance.randrange(len(honest)), chance.choice(_JUMPS_MS)
-            yield kind, begin_us, end_us, tuple(chance.sample(honest, count)), amount
+            turn_us = (healed_us - begin_us) // count
+            for index, name in enumerate(chance.sample(honest, count)):
+                from_us = begin_us + index * turn_us
+                yield kind, from_us, from_us + 1 + chance.randrange(turn_us // 2), (name,), amount
         else:
             yield kind, begin_us, end_us, places, amount

@@ -22,7 +22,7 @@ import msgpack
 
 from p2pledger.engine.application import or_default
 from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
-from p2pledger.engine.network.effects import Effect, Halt, Log, Persist, Started
+from p2pledger.engine.network.effects import Effect, Halt, Log, Persist
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
@@ -186,7 +186,7 @@ class StoredMachine(Machine):
         node.snapshots.schedule = Schedule(cpu_s=lambda: 0.0)
         self.node, self.peer = node, cast(Peer, node.peer)
         node.start_storage_tasks(self._nursery)
-        self._step(Started())
+        self._begin()
 
     def _restart_when_caught_up(self) -> None:
         """As the node's warning asks, when its ``chain.db`` is older than its pruned votes."""

@@ -22,10 +22,13 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.schedule import Schedule
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
 
 __all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]
 
 _REDIAL_MOST_US = 2_000_000
+_CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]
+"""Frames that never come twice. A session delivers each frame once, and a second answer is a violation."""
 
 
 class World(Schedule):
@@ -150,7 +153,7 @@ class World(Schedule):
 
     def lacks_seat(self, name: str, code: str) -> bool:
         """Whether an honest node may be turned away with this code."""
-        return code == "not_a_validator" and name in self.unseated
+        return code in ("not_a_validator", "stranger") and name in self.unseated
 
     def _is_byzantine(self, identity: Identity) -> bool:
         """Byzantine nodes may be shut out: equivocators lose their seats, and public networks ban repeat offenders."""
@@ -186,7 +189,7 @@ class World(Schedule):
         arrival_us = self.weather.arrival_us(lane, sender.name, target.name, self.now_us, size_bytes)
         self.at(arrival_us, lambda: self._arrive(connection, side, payload))
         if self.weather.duplicates_per_million and isinstance(sender, Machine) and isinstance(target, Machine):
-            if self.weather.duplicates():
+            if self.weather.duplicates() and payload[1:2] not in _CALLS:
                 again_us = arrival_us + self.weather.travel_us(sender.name, target.name)
                 self.at(again_us, lambda: self._arrive(connection, side, payload))
 

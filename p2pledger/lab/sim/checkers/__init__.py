@@ -14,6 +14,7 @@ from p2pledger.lab.sim.checkers.alarm import check_alarm
 from p2pledger.lab.sim.checkers.books import History, replay
 from p2pledger.lab.sim.checkers.bounds import check_bounds
 from p2pledger.lab.sim.checkers.certificates import check_certificates
+from p2pledger.lab.sim.checkers.clocks import check_clocks
 from p2pledger.lab.sim.checkers.conservation import check_conservation
 from p2pledger.lab.sim.checkers.debts import check_debts
 from p2pledger.lab.sim.checkers.delivery import check_delivery
@@ -35,6 +36,7 @@ CHECKERS: Final[tuple[tuple[str, Callable[[Evidence], list[str]]], ...]] = (
     ("progress", check_progress),
     ("bounds", check_bounds),
     ("idle", check_idle),
+    ("clocks", check_clocks),
     ("durability", check_durability),
     ("storage", check_stores),
 )
