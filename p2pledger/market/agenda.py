@@ -51,9 +51,11 @@ from p2pledger.market.features.corporate_actions.record_dates import (
 )
 from p2pledger.market.features.faults.parties import parties_of
 from p2pledger.market.features.governance import progress
+from p2pledger.market.features.obligations.collection import claimed_action
 from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.settlement.agreement import schedule_reindexing
+from p2pledger.market.features.settlement.market_claims import claims_of
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
@@ -176,8 +178,18 @@ def awaited_register(before: Books, books: Books, place: BlockContext, item: Due
         return asset
     if item.kind in _EARLIER_WORK or books.is_closing_cycle:
         return None
-    due_ms = require_action(before, item.reference).pay_ms if item.kind is DueKind.PAY_HOLDERS else item.time_ms
-    return closed_before(before, closed, due_ms) or None
+    return closed_before(before, closed, _first_due_ms(before, item)) or None
+
+
+def _first_due_ms(books: Books, item: DueItem) -> int:
+    """A payment to holders, and a market claim on it, count from the action's payment time, however late they run."""
+    if item.kind is DueKind.PAY_HOLDERS:
+        return require_action(books, item.reference).pay_ms
+    if item.kind is DueKind.PAY_CLAIMS:
+        return min([item.time_ms, *(action.pay_ms for _, action, _ in claims_of(books, item.reference))])
+    if item.kind is DueKind.COLLECT_DEBTS and (action := claimed_action(books, item.reference)):
+        return min(item.time_ms, action.pay_ms)
+    return item.time_ms
 
 
 def _is_paused(branch: core.Branch, place: BlockContext) -> bool:

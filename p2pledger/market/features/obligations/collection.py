@@ -98,6 +98,15 @@ def _is_next(books: Books, row: Obligation) -> bool:
     return first == row.queue_key and (row.cause is not DebtCause.INCOME or income == row.amount)
 
 
+def claimed_action(books: Books, reference: bytes) -> ActionRow | None:
+    """Return the corporate action of a queue's oldest obligation, if that is a market claim."""
+    queue = books.row(Collection, Collection.key(reference))
+    for _, entry in islice(books.rows(OwedBy, OwedBy.prefix(queue.debtor, queue.asset)), 1) if queue else ():
+        if (row := listed(books, entry.obligation)).cause is DebtCause.MARKET_CLAIM:
+            return books.row(ActionRow, ActionRow.key(row.reference))
+    return None
+
+
 def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: collects the next obligations of a queue. The cost grows with the rows that it reads."""
     queue = books.row(Collection, Collection.key(reference))
