@@ -23,6 +23,7 @@ from p2pledger.primitives.market.ballots import WithdrawVote
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.contracts import ExerciseContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
+from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.offerings import Subscribe, WithdrawSubscription
 from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import Elect, ReorganisationKind
@@ -54,7 +55,7 @@ from tests.market.test_bonds import live
 from tests.market.test_contracts import emptied, row_of
 from tests.market.test_fails import charges, market, run, sold
 from tests.market.trading import TODAY, at, calendar
-from tests.market.walk.room import SeededDice
+from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
 
@@ -504,7 +505,7 @@ def test_no_operation_or_task_moves_units_in_a_stop(seed):
     stage, room = walker.stage, walker.room
     stage.checked = False
     for _ in range(60):
-        walker.fill()
+        walker.fill([kind for kind in KINDS if kind is not Propose])  # A proposal may expel the regulators.
 
     def totals():
         return {at: row.total for at, row in room.books.rows(Holding)}

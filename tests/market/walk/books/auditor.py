@@ -30,7 +30,7 @@ from p2pledger.market.feature import Handler
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.history import report
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
-from p2pledger.market.holdings.due import DueKind, Postponed, next_due_ms
+from p2pledger.market.holdings.due import Due, DueItem, DueKind, Postponed
 from p2pledger.market.holdings.movement import Movement
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.market.actions import ActionKind
@@ -67,6 +67,16 @@ from tests.market.walk.cross_ledger import Votes
 from tests.market.walk.rscoin import Reserve
 
 _AWAITED_REGISTER = agenda.awaited_register
+
+
+def _has_tasks_left(before: Books, after: Books, time_ms: int) -> bool:
+    """Return whether a block has left a task undone, apart from those that it scheduled for its own time."""
+    for key, _ in after.rows(Due):
+        if (due_ms := DueItem.of(key).time_ms) > time_ms:
+            break
+        if due_ms < time_ms or before.row(Due, key) is not None:
+            return True
+    return False
 
 
 class Auditor:
@@ -216,7 +226,7 @@ class Auditor:
         place: BlockContext,
     ) -> list[str]:
         """Enter the block that was watched, and return a sentence for each fault in it."""
-        after, next_ms = outcome.version, next_due_ms(outcome.version)
+        after = outcome.version
         movements = list(report.movements(outcome, batches))
         begun = self._reorganisations.begun()
         sent = [columns.transaction(at) for columns in batches for at in range(columns.count)]
@@ -228,7 +238,7 @@ class Auditor:
             operations,
             [each.movement for each in movements],
             changed,
-            has_backlog=(next_ms is not None and next_ms < place.time_ms)
+            has_backlog=_has_tasks_left(Books(before), Books(after), place.time_ms)
             or any(Books(after).rows(Converting))
             or (place.rules_version >= 6 and any(Books(after).rows(Postponed)))
             or bool(begun)
