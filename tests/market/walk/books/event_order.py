@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.orders import OrderRow
+from p2pledger.market.conditions.parties import accounts_of
 from p2pledger.market.features.orders.deferral import DeferredOrder
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -17,9 +18,12 @@ from tests.market.walk.books.reorganisations import Reorganisations
 
 def _is_seized(books: Books, row: ActionRow) -> bool:
     """Return whether an order from before a record date has yet to take units of its security."""
-    for key, _ in books.rows(DeferredOrder):
+    for key, deferred in books.rows(DeferredOrder):
         order = books.row(OrderRow, key[1:33])
-        held = {asset for _, asset in order.over} if order and order.takes else ()
+        held = {asset for _, asset in order.over} if order and order.takes else set()
+        if held and not deferred.asset:
+            accounts = [order.account] if order.account else accounts_of(books, order.party)
+            held |= {row.terms.asset for each in accounts if books.holding(row.terms.asset, each).total}
         if row.terms.asset in held and order.entered_ms < row.record_ms:
             return books.asset(row.terms.asset).kind is not AssetKind.MONEY
     return False
