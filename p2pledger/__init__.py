@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.client.api.posted import PostedDraft
     from p2pledger.client.api.program_results import ProgramFailed
+    from p2pledger.client.api.upgrade_risks import accept_risk
     from p2pledger.client.confidential.audit import audit_pool
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
@@ -117,6 +118,7 @@ __all__ = [
     "Transfer",
     "WentBack",
     "__version__",
+    "accept_risk",
     "allow_stale",
     "asset_id",
     "audit_pool",
@@ -169,6 +171,7 @@ _HOMES = {
     "Transfer": _TRANSACTIONS,
     "StaleAnswer": "p2pledger.engine.rpc.staleness",
     "Staleness": "p2pledger.primitives.responses.freshness",
+    "accept_risk": "p2pledger.client.api.upgrade_risks",
     "allow_stale": "p2pledger.engine.rpc.staleness",
     "asset_id": "p2pledger.primitives.names",
     "audit_pool": "p2pledger.client.confidential.audit",

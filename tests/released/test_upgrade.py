@@ -8,6 +8,7 @@ every trade that a client was told is final, and the books are counted again by 
 Then a quorum puts the newest rules version into force, and an operation is executed under it.
 """
 
+import re
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -20,6 +21,7 @@ import trio
 
 from p2pledger.client.access.consortium import BANK, load_node_key, node_directory, validator_names
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.upgrade_risks import upgrade_risks
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.rules import lay_out
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, write_config
@@ -174,6 +176,8 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
 
             await market.settle(TRADES_A_STEP, replace_program)
             assert programs() == runs
+            if name == first:
+                await check_warning(cluster, commit, [name for name in runs if runs[name] == earlier])
         await market.settle(TRADES_A_STEP)
 
         await activate_rules(market, NEWEST_RULES_OF[commit])
@@ -181,6 +185,15 @@ async def test_a_network_is_upgraded_node_by_node_while_trades_settle(
         await use_what_is_new(cluster)
 
         await check(market)
+
+
+async def check_warning(cluster: Cluster, commit: str, older: list[str]) -> None:
+    """The nodes of the earlier release are recognised, through a node of either release."""
+    if NEWEST_RULES_OF[commit] == FIRST_RULES:
+        return  # It cannot be told from the next release.
+    async with cluster.connect(node=cluster.nodes[0]) as client:
+        [risk] = await upgrade_risks(client, [ActivateRules(NEWEST_RULES, 99, ())], pytest.fail)
+    assert re.findall(rf"([\w-]+) runs release \S+ with rules up to {NEWEST_RULES_OF[commit]}", risk) == older
 
 
 async def wait_for_snapshots(market: Market) -> None:

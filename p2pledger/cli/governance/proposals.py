@@ -291,6 +291,7 @@ async def _confirm_risks(
     is_accepted: bool,
 ) -> None:
     """Check each option of a new proposal, or the option that a vote would carry."""
+    from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.cluster.risks import change_risks
     from p2pledger.primitives.market.changes import decode_change
     from p2pledger.primitives.market.governance import CastVote, Propose
@@ -300,7 +301,7 @@ async def _confirm_risks(
         options = operation.options
     elif isinstance(operation, CastVote):
         options = _carried((await client.proposal(identifier=operation.proposal)).statement, operation)
-    risks: list[str] = []
+    risks = await upgrade_risks(client, [operation], warn)
     for option in options:
         changes = [decode_change(data) for data in option.changes]
         risks += await change_risks(remote, client, changes, names, warn if isinstance(operation, Propose) else None)

@@ -14,6 +14,7 @@ import typer
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, say
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import DirectSending
 
 if TYPE_CHECKING:
@@ -158,6 +159,7 @@ def submit(
     ] = "",
     *,
     sending: DirectSending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Submit a proposal that a quorum has approved.
 
@@ -170,6 +172,7 @@ def submit(
     import trio
 
     from p2pledger.client.access.remote import Remote
+    from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
     from p2pledger.engine.server.rules_file import RulesProposal
@@ -181,6 +184,12 @@ def submit(
     require_network(proposal, file, remote.consortium)
     operation = proposal.operation()
     standing: RulesStanding = trio.run(rules_standing, remote, sending.node)
+
+    async def risks() -> list[str]:
+        async with remote.connect(node=sending.node) as client:
+            return await upgrade_risks(client, [operation], warn)
+
+    confirm(trio.run(risks), is_accepted=accept_risk or sending.simulate)
     if Gate.ACTIVATION_BY_OPERATION.applies(standing.in_force):
         sending.send(remote, [remote.payer(payer or "CCDC")], [], lambda decimals: [operation])
         if not sending.simulate:

@@ -161,14 +161,23 @@ def _tell(line: ProposalLine, as_json: bool) -> None:
 
 @list_command
 def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -> None:
-    """List each ledger's links to others."""
+    """List each ledger's links to others. It warns of a link that would refuse the other ledger's proofs."""
+    from p2pledger.services.relay.link_checks import LinkChecks
+
+    troubles: list[str] = []
 
     async def work(linked: LinkedLedgers) -> list[tuple[str, LedgerLinkLine]]:
-        return [(on, line) for on in linked.ledgers for line in await linked.links(on)]
+        checks = LinkChecks(linked.ledgers)
+        found = [(on, line) for on in linked.ledgers for line in await linked.links(on)]
+        troubles.extend([await checks.trouble(on, line.ledger) for on, line in found])
+        return found
 
     lines = with_ledgers(directories, work, needs_all=False)
     if as_json:
-        values: list[dict[str, Any]] = [{"on": on, **plain_of(line)} for on, line in lines]
+        values: list[dict[str, Any]] = [
+            {"on": on, **plain_of(line), "trouble": trouble}
+            for (on, line), trouble in zip(lines, troubles, strict=True)
+        ]
         emit("p2pledger.link.list/1", {"lines": values})
         return
     print_list(
@@ -183,6 +192,9 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
         (">most", lambda each: each[1].max_open),
         ("caps", lambda each: _caps_text(each[1])),
     )
+    for (_, line), trouble in zip(lines, troubles, strict=True):
+        if trouble and line.status != "closed":
+            say(f"warning: {trouble}")
 
 
 def _caps_text(line: LedgerLinkLine) -> str:

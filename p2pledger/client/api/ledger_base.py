@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 _TRADE: Final = "trade"
 """Two transfers in one transaction, beside the operations of the ledger."""
+_MAY_UPGRADE: Final = ("propose", "cast_vote", "activate_rules")
 _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
 _OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
@@ -234,6 +235,10 @@ class LedgerBase:
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
                 return Intent((), bytes(32), (), once, digest, request)
             sources = [each.source for each in made if isinstance(each, Transfer)]
+            if len(sources) < len(made) and any(name.replace("-", "_") in _MAY_UPGRADE for name, _ in plain):
+                from p2pledger.client.api.upgrade_risks import confirm_upgrades
+
+                await confirm_upgrades(self.client, made)
             accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
             return Intent(made, accounts[0], keypairs, once, digest, request)

@@ -53,8 +53,9 @@ from p2pledger.primitives.schema.fields import Account, TimeMs
 from p2pledger.primitives.text.amounts import units_of
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
+from p2pledger.services.relay.link_checks import LinkChecks, predates_restart
 from p2pledger.services.relay.relayer import Relayer, with_witness
-from p2pledger.services.relay.review import obstacles, require_counterparts, risks
+from p2pledger.services.relay.review import obstacles, require_counterparts, require_links, risks
 from p2pledger.services.relay.status import PartStatus, TradeStatus, combined
 from p2pledger.services.relay.terms import WrittenLeg, terms_text
 from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any, open_trades, trade_on, votes_on
@@ -84,6 +85,7 @@ class LinkedLedgers:
     def __init__(self, ledgers: Mapping[str, Ledger]) -> None:
         self.ledgers = dict(ledgers)
         self._labels = {hash_of(ledger.client): name for name, ledger in ledgers.items()}
+        self._checks = LinkChecks(self.ledgers)
         if len(self._labels) < len(ledgers):
             raise InvalidInput("two of the connections lead to the same ledger", code="usage")
 
@@ -205,7 +207,8 @@ class LinkedLedgers:
     async def earmark(self, terms: CrossTerms, on: str, *, issue: bool = False, timeout_s: float = 60.0) -> Outcome:
         """Earmark the legs on one ledger, signed by their deliverers. Only another ledger's vote ends an earmark.
 
-        With ``issue``, an issuer first issues the units that it delivers, in the same transaction.
+        With ``issue``, an issuer first issues the units that it delivers, in the same transaction. Raises InvalidInput
+        ``bad_trade`` if a link between the connected ledgers would leave the trade half done.
         """
         return await _send(self[on], await self._earmarking(terms, on, issue), timeout_s=timeout_s)
 
@@ -327,6 +330,7 @@ class LinkedLedgers:
         if issue and not issued:
             raise InvalidInput(f"no issuer delivers its own asset on {on}", code="usage")
         await require_counterparts(terms, self.ledgers, on)
+        await require_links(terms, self.ledgers, on, self._checks)
         return [*(Issue(leg.asset, leg.deliverer, leg.amount) for leg in issued), terms.earmark(part.ledger)]
 
     async def _status_on(self, on: str, trade: bytes, deadline_ms: int | None) -> tuple[PartStatus, CrossTrade | None]:
@@ -352,6 +356,10 @@ class LinkedLedgers:
                 links = (await links_of(client)).statement.lines
                 dead = [link for link in links if link.ledger in others and link.status != "live"]
                 troubles = [f"its link to {link.name} is {link.status}" for link in dead]
+                for link in links:
+                    if link.ledger in others and link not in dead and (label := self._labels.get(link.ledger)):
+                        if await predates_restart(client, link, self[label].client):
+                            troubles.append(f"its link predates the restart of {label}, and a vote must renew it")
         trouble = "; ".join([*map(str, marks[-1:]), *troubles])
         return PartStatus(on, status, record is not None and record.is_forced, trouble), record
 

@@ -14,6 +14,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cross_ledger import CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.text.display import visible
+from p2pledger.services.relay.link_checks import LinkChecks
 from p2pledger.services.relay.views import hash_of, links_of, trade_on, votes_on
 
 
@@ -23,9 +24,9 @@ def own_accounts(names: Names) -> set[bytes]:
 
 
 async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[str]:
-    """Return the reasons why a connected ledger cannot earmark. An earmark elsewhere would only tie up its units."""
+    """Return the reasons why a connected ledger cannot earmark or settle, each with its remedy if it has one."""
     labels = {hash_of(ledger.client): label for label, ledger in ledgers.items()}
-    found = []
+    found, checks = [], LinkChecks(ledgers)
     with allow_stale():
         for part in terms.parts:
             if (on := labels.get(part.ledger)) is None:
@@ -34,15 +35,32 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
             [vote] = await votes_on(client, [terms.id])
             if vote == TradeVote.REFUSED:
                 found.append(f"{on} has refused the trade")
-            if vote:
                 continue
-            links = {link.ledger: link.status for link in (await links_of(client)).statement.lines}
             for other in terms.parts:
-                if other is not part and (status := links.get(other.ledger, "missing")) != "live":
-                    found.append(f"the link of {on} to {labels.get(other.ledger, other.ledger.hex()[:16])} is {status}")
-            if part.calendar and not await _has_calendar(ledgers[on], part.calendar):
+                if other is not part and (trouble := await checks.trouble(on, other.ledger, terms.deadline_ms)):
+                    found.append(trouble)
+            if part.calendar and not vote and not await _has_calendar(ledgers[on], part.calendar):
                 found.append(f"{on} has no calendar {visible(part.calendar)}")
     return found
+
+
+async def require_links(terms: CrossTerms, ledgers: Mapping[str, Ledger], on: str, checks: LinkChecks) -> None:
+    """Raise InvalidInput ``bad_trade`` if a connected ledger would not accept another's proof.
+
+    An earmark that ``on`` refuses by itself, for a link that is not live or as a repetition, is left to that ledger.
+    """
+    parts, client = [part.ledger for part in terms.parts], ledgers[on].client
+    for label, ledger in ledgers.items():
+        if (own := hash_of(ledger.client)) not in parts:
+            continue
+        for source in parts:
+            if source != own and (why := await checks.trouble(label, source, terms.deadline_ms, is_fresh=False)):
+                with allow_stale():
+                    links, now_ms = (await links_of(client)).statement.lines, await ledgers[on].clock_ms()
+                    live = {each.ledger for each in links if each.status == "live" and each.trusted_until_ms >= now_ms}
+                    if not live >= set(parts) - {hash_of(client)} or await votes_on(client, [terms.id]) != [0]:
+                        return
+                raise InvalidInput("the trade cannot settle, so nothing was earmarked", why=why, code="bad_trade")
 
 
 async def require_counterparts(terms: CrossTerms, ledgers: Mapping[str, Ledger], on: str) -> None:
@@ -83,6 +101,8 @@ def risks(terms: CrossTerms, labels: Mapping[bytes, str], names: Mapping[bytes, 
     if not delivering:
         return []
     found = []
+    if len(known) < len(terms.parts):
+        found.append("a link can be checked only with a connection to both its ledgers; give each directory")
     if not any(leg.receiver in own[part.ledger] for part in known for leg in part.legs):
         where = "" if len(known) == len(terms.parts) else " on the ledgers that you are connected to"
         found.append(f"you deliver, but no party whose key you hold receives anything{where}")

@@ -335,3 +335,10 @@ def test_without_groups_the_same_attack_would_win() -> None:
 def _is_tried(book: AddressBook, endpoint: Endpoint) -> bool:
     entry = book.entry(endpoint)
     return entry is not None and entry.is_tried
+
+
+def test_a_call_that_was_stored_with_a_clock_ahead_delays_no_further_call() -> None:
+    book, endpoint, now_ms = AddressBook(SECRET), at("192.0.2.7"), 1_700_000_000_000
+    book.hear(endpoint, endpoint, now_ms)
+    book.failed(endpoint, now_ms + 86_400_000)
+    assert AddressBook.decode(book.encode()).choose(now_ms, anybody) == endpoint

@@ -21,6 +21,7 @@ from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLe
 from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import account_named
+from p2pledger.services.relay import relayer as relayer_module
 from p2pledger.services.relay.descriptions import Description
 
 pytestmark = pytest.mark.slow
@@ -116,6 +117,47 @@ async def test_a_relayer_refuses_an_expired_trade_and_keeps_idle_links_alive():
         assert (await linked.finish(await earmarked(linked, *SALE))).status == "settled"
 
 
+async def test_nobody_earmarks_over_a_link_that_has_lapsed_unnoticed_or_is_about_to():
+    async with linked_clusters(relay=False, **SMALL) as pair:
+        linked = pair.ledgers
+        for cluster in pair.clusters.values():
+            await cluster.fast_forward("12d")
+        long = await linked.terms(*SALE, deadline="5d")
+        with pytest.raises(InvalidInput, match=r"before the trade's deadline; .* link relay"):
+            await linked.earmark(long, "securities")
+        short = await linked.terms(*SALE, deadline="1d")
+        (await linked.earmark(await linked.terms(*SALE), "securities")).check()
+        await pair.clusters["cash"].fast_forward("3d")
+        with pytest.raises(InvalidInput, match="the link of cash to securities is lapsed; a vote on cash"):
+            await LinkedLedgers(linked.ledgers).earmark(short, "securities")
+
+
+async def test_a_relayer_whose_clock_is_ahead_refuses_no_trade_of_its_payer(monkeypatch):
+    async with linked_clusters(relay=False, **SMALL) as pair:
+        linked = pair.ledgers
+        terms = await linked.terms(*SALE)
+        (await linked.earmark(terms, "securities")).check()
+        awaited_from, rounds = relayer_module.awaited_from, []
+
+        async def counted(client, ledger):
+            rounds.append(client is linked["securities"].client)
+            return await awaited_from(client, ledger)
+
+        async def has_looked_twice() -> bool:
+            return sum(rounds) > 2
+
+        async def tomorrow(self) -> int:
+            return terms.deadline_ms + 86_400_000
+
+        with monkeypatch.context() as patch:
+            patch.setattr(relayer_module, "awaited_from", counted)
+            patch.setattr(type(linked["cash"]), "clock_ms", tomorrow)
+            async with relaying(linked, "broker-2"):
+                await until(has_looked_twice)
+        (await linked.earmark(terms, "cash")).check()
+        assert (await linked.finish(terms)).status == "settled"
+
+
 async def test_a_relayer_reports_a_fork_that_somebody_else_has_relayed():
     async with linked_clusters(relay=False, **SMALL) as pair, Cluster(name="cash", **{**SMALL, "seed": 8}) as twin:
         linked, forged = pair.ledgers, await twin.ledger()
@@ -135,6 +177,9 @@ async def test_a_relayer_reports_a_fork_that_somebody_else_has_relayed():
 
         async with relaying(LinkedLedgers({"securities": linked["securities"], "cash": forged})):
             await until(is_fooled)
+        while linked["cash"].client.seen_height < (await link()).height:
+            (await linked["cash"].transfer("broker-1", "broker-2", "CNY@ICBC", 3)).check()
+        assert "has accepted a block that is not in the chain of cash" in await linked.text(await linked.terms(*SALE))
         async with relaying(linked):
             await until(is_frozen)
         assert (await linked.earmark(await linked.terms(*SALE), "securities")).code == Reason.LINK_NOT_LIVE

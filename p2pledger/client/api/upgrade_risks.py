@@ -1,0 +1,150 @@
+"""Checks that the validators can run a rules version before anybody supports its activation.
+
+A node stops before the first block of rules that its release does not know, and no vote can reverse that without a
+quorum. The ledger cannot know the releases, so the commands and the library ask the nodes.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from itertools import takewhile
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from p2pledger.client.api.client import Client, Place, RequestFailed
+from p2pledger.engine.rpc.failover import Failover
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.responses.releases import RELEASE, NodeRelease
+from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.parsers import parse_json
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.chain.transactions import Operation
+    from p2pledger.primitives.chain.validators import Validators
+
+_PATIENCE_S: Final = 5.0
+_MAX_NAMED: Final = 10
+_log: Final = logging.getLogger("p2pledger")
+_is_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
+
+
+@contextmanager
+def accept_risk() -> Iterator[None]:
+    """Within this block, a ``Ledger`` proposes, supports and submits rules that a quorum of validators cannot run.
+
+    Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
+    task or thread that enters it and the tasks started in it, with all three clients.
+    """
+    token = _is_accepted.set(True)
+    try:
+        yield
+    finally:
+        _is_accepted.reset(token)
+
+
+async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
+    """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
+    risks = await upgrade_risks(client, operations, _log.warning)
+    if risks and not _is_accepted.get():
+        hint = "Nothing was sent. Remove the cause, or make the call within p2pledger.accept_risk()"
+        raise InvalidInput("; ".join(risks), hint=hint, code="risk_not_accepted")
+    for risk in risks:
+        _log.warning(risk)
+
+
+async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
+    """Return a sentence if the operations support rules that no quorum can run. ``warn`` is told of a minority.
+
+    Every supporting vote counts, since the deciding one may come from a release without this check.
+    """
+    if client.genesis.engine != "simplex" or not (version := await _supported_version(client, operations)):
+        return []
+    validators = await _newest_validators(client)
+    releases = await _releases(client, {seat.key for seat in validators.members})
+    unfit = [seat for seat in validators.members if seat.key not in releases or releases[seat.key].rules < version]
+    reasons = [
+        f"{seat.name} runs release {told.version} with rules up to {told.rules}"
+        if (told := releases.get(seat.key))
+        else f"{seat.name} does not answer"
+        for seat in sorted(unfit, key=lambda seat: seat.name)
+    ]
+    more = f" and {len(reasons) - _MAX_NAMED} more" if reasons[_MAX_NAMED:] else ""
+    named = visible(", ".join(reasons[:_MAX_NAMED])) + more
+    weight = validators.total_weight - sum(seat.weight for seat in unfit)
+    if weight < validators.quorum:
+        weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight} can run them"
+        return [f"the ledger would halt under rules version {version}: {weights} ({named}); upgrade those nodes first"]
+    if unfit:
+        warn(f"a validator that cannot run rules version {version} stops until it is upgraded: {named}")
+    return []
+
+
+async def _supported_version(client: Client, operations: Sequence[Operation]) -> int:
+    """Return the newest rules version whose activation the operations propose, vote for or submit; 0 if none."""
+    from p2pledger.primitives.chain.activation import ActivateRules
+    from p2pledger.primitives.market import changes
+    from p2pledger.primitives.market.governance import CastVote, Option, Propose
+
+    def versions(options: Iterable[Option]) -> list[int]:
+        made = [changes.decode_change(data) for option in options for data in option.changes]
+        return [change.version for change in made if isinstance(change, changes.ActivateRules)]
+
+    found = [0]
+    for operation in operations:
+        if isinstance(operation, ActivateRules):
+            found.append(operation.version)
+        elif isinstance(operation, Propose):
+            with suppress(PeerFault):  # The ledger refuses a malformed change.
+                found += versions(operation.options)
+        elif isinstance(operation, CastVote):
+            with suppress(RequestFailed):  # The ledger refuses a vote on an unknown proposal.
+                told = (await client.proposal(identifier=operation.proposal)).statement
+                preferred = [at for at in takewhile(bool, operation.ranking) if at <= len(told.options)]
+                found += versions(told.options[at - 1] for at in preferred if told.proposal.status.is_pending)
+    return max(found)
+
+
+async def _newest_validators(client: Client) -> Validators:
+    """Return the last set that is scheduled, which will run the new rules."""
+    from p2pledger.engine.ledger.tables import Table, ValidatorsRow
+
+    lines = (await client.rows(int(Table.VALIDATORS))).lines
+    while later := (await client.rows(int(Table.VALIDATORS), after=lines[-1][0])).lines:
+        lines = later
+    return ValidatorsRow.decode(lines[-1][1]).validators(int.from_bytes(lines[-1][0], "big"))
+
+
+async def _releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
+    """Return what the client's node knows of these nodes, and ask the others directly."""
+    known = {client.node.node_key: await _release_of(client)}
+    with suppress(RequestFailed):
+        [text] = await client.query("health")
+        for peer in parse_json(str(text)).get("connected", ()):
+            known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"])
+
+    async def ask(place: Place) -> None:
+        with suppress(P2PLedgerError):
+            other = await client.beside(Failover, place)
+            try:
+                known[other.node.node_key] = await _release_of(other)
+            finally:
+                other.hang_up()
+
+    if missing := keys - known.keys():
+        with trio.move_on_after(_PATIENCE_S):
+            if client.learn_places is not None:
+                await client.learn_places(client)
+            async with trio.open_nursery() as nursery:
+                for place in client.places():
+                    if place.node_key in missing:
+                        nursery.start_soon(ask, place)
+    return known
+
+
+async def _release_of(node: Failover) -> NodeRelease:
+    answer = await node.ask_node(RELEASE)
+    return NodeRelease.older(node.node.wire_version) if answer.code else NodeRelease.decode(answer.result)

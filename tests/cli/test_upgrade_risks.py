@@ -1,0 +1,61 @@
+"""The commands and the library ask before they support rules that too few validators can run."""
+
+import pytest
+
+from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger.engine.network.peer_reports import PeerReports
+from p2pledger.primitives.chain.messages import Answer
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.market.changes import ActivateRules
+from tests.cli.commands import Command
+
+pytestmark = pytest.mark.slow
+
+
+def run_older(monkeypatch: pytest.MonkeyPatch, *names: str) -> None:
+    """Let these nodes refuse the query, as release 0.3.0 does."""
+
+    class Reports(PeerReports):
+        def __init__(self, host) -> None:
+            super().__init__(host)
+            self.is_older = host.name in names
+
+        def answer(self, query):
+            return Answer(query.request, "unknown_query", ("",)) if self.is_older else super().answer(query)
+
+    monkeypatch.setattr("p2pledger.engine.network.peer.PeerReports", Reports)
+
+
+def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
+    p2pledger: Command, tmp_path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run_older(monkeypatch, "VENUE-B")
+    (file := tmp_path / "rules.toml").write_text('title = "t"\nchange = [{ do = "activate_rules", version = 6 }]')
+    with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=5, opening=False, processes=False) as cluster:
+
+        def run(*words: object):
+            return p2pledger(*words, "-d", cluster.directory)
+
+        made = run("proposal", "make", file, "--by", "CCDC")
+        assert (made.code, "VENUE-B runs release 0.3.0 with rules up to 5" in made.talk) == (0, True)
+        assert f"rules up to {NEWEST_RULES}): CCDC, CSDC, VENUE-A" in run("doctor").data
+
+        cluster.stop("VENUE-A")
+        vote = "proposal", "vote", 1, "yes", "--by", "CCDC"
+        refused = run(*vote, "--json")
+        assert (refused.code, refused.values["code"]) == (2, "risk_not_accepted")
+        assert "the quorum is 3 of 4, and 2 can run them (VENUE-A does not answer, VENUE-B runs" in refused.data
+        assert run("proposal", "vote", 1, "no", "--by", "VENUE-B").code == 0
+        assert "the ledger would halt" in run(*vote, "--accept-risk").talk
+
+        market = cluster.ledger().market
+        options = [{"name": "yes", "changes": [ActivateRules(6).encode().hex()]}]
+        for call in (
+            lambda: market.cast_vote(by="CSDC", proposal=1, ranking=[1]),
+            lambda: market.propose(by="CSDC", title="again", options=options),
+        ):
+            with pytest.raises(InvalidInput, match="would halt") as risk:
+                call()
+            assert risk.value.code == "risk_not_accepted"
+        with accept_risk():
+            market.cast_vote(by="CSDC", proposal=1, ranking=[1]).check()

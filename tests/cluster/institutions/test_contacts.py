@@ -1,0 +1,24 @@
+"""The validators learn each other's present address, whatever time an earlier one bears."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.client.access.consortium import load_genesis
+from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.contacts import Contacts
+from tests.cluster.institutions.market import Market
+from tests.cluster.institutions.test_running import eventually
+
+
+@pytest.mark.slow
+def test_an_address_that_was_announced_with_a_clock_ahead_is_replaced(market: Market) -> None:
+    for name in "AB":
+        market.init(name, "--role", "bank")
+    market.found(list("AB"))
+    keypair, known = load_keypair(market.folder("A")), Contacts.load(market.folder("B"))
+    early = replace(known.by_key[keypair.public_key], region="former", time_ms=2**45)
+    assert known.learn(early.signed(keypair, (network_id := load_genesis(market.home / "A").network_id)), network_id)
+    known.save(market.folder("B"))
+    market.start(*"AB")
+    eventually(lambda: Contacts.load(market.folder("B")).by_key[keypair.public_key].region == "")
