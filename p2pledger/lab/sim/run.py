@@ -414,13 +414,17 @@ class Run:
         business, idle_s = self._business, self.scenario.idle_s
         if business is None or self.evidence.is_modelled or (work_ms := next_work_ms(business.state)) is None:
             return idle_s > 0
-        return 0 < idle_s < (work_ms - business.now_ms) // 1_000 - _GRACE_AFTER_ATTACK_S - _GRACE_S
+        return 0 < idle_s < (work_ms - business.now_ms) // 1_000 - self._grace_s - _GRACE_S
+
+    @property
+    def _grace_s(self) -> int:
+        """For a while all nodes keep asking for data that a Byzantine node has announced and withheld."""
+        return _GRACE_AFTER_ATTACK_S if self._behaviours else _GRACE_S
 
     def _watch_idleness(self) -> None:
         world, evidence = self.world, self.world.evidence
-        # For a while all nodes keep asking for data that a Byzantine node has announced and withheld.
-        grace_s = _GRACE_AFTER_ATTACK_S if self._behaviours else _GRACE_S
-        self._advance_to(world.now_us + grace_s * 1_000_000)
+        evidence.reached["check: idle"] += 1
+        self._advance_to(world.now_us + self._grace_s * 1_000_000)
         frames, timers = world.frames, world.timers
         evidence.idle_s = self.scenario.idle_s
         if not self._advance_to(world.now_us + self.scenario.idle_s * 1_000_000):

@@ -17,13 +17,15 @@ from textwrap import fill
 from p2pledger.lab.sim.campaign import Orders, Progress, campaign
 from p2pledger.lab.sim.evidence import Violation
 from p2pledger.lab.sim.scenario import FAULTS
+from p2pledger.lab.sim.storage_faults import EXPECTED, USUAL
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.schema.forms import operation_name
 from tests.lab.sim.walk import draw_scenario, run_walk
 
 COMMAND = "python -m tests.lab.sim.campaign"
 OPERATION_NAMES = tuple(f"operation: {operation_name(kind)}" for kind in OPERATIONS.values())
-CHANGES = ("validator seated", "validator unseated", "weight changed", "rules upgraded with business open")
+_UPGRADE = "change: rules upgraded with business open"
+_CHANGES = (_UPGRADE, "change: validator seated", "change: validator unseated", "change: weight changed")
 SHORT, LONG = 20, 1_000
 """From so many seeds on, a campaign must reach the usual names, and all of them."""
 _PROGRESS_S = 30
@@ -31,10 +33,9 @@ _PROGRESS_S = 30
 
 def expected(seeds: int) -> tuple[list[str], int]:
     """Return the names that so many seeds must reach, and the number of different operations that they must apply."""
-    usual = [f"change: {name}" for name in CHANGES]
     if seeds >= LONG:
-        return [*usual, *(f"fault: {kind}" for kind in FAULTS)], 170
-    return (usual, 80) if seeds >= SHORT else ([], 0)
+        return [*_CHANGES, *(f"fault: {kind}" for kind in FAULTS), *EXPECTED, "check: idle"], 170
+    return ([_UPGRADE, *USUAL], 100) if seeds >= SHORT else ([], 0)
 
 
 def missing(reached: Counter[str], seeds: int) -> list[str]:

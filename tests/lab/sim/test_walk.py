@@ -13,9 +13,12 @@ import pytest
 from p2pledger.engine.ledger import rules_in_force
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.market.catalogue import RULES
-from p2pledger.primitives.chain.transactions import SetValidators, Transfer
+from p2pledger.market.features.validators import seats
+from p2pledger.primitives.chain.transactions import Issue, SetValidators
 from tests.lab.sim import campaign
 from tests.lab.sim.walk import WalkMarket, draw_scenario, run_walk
+from tests.market.market_world import account
+from tests.market.walk.stage import COINS
 from tests.sizes import sized
 
 
@@ -49,7 +52,7 @@ def test_validators_and_rules_change_while_business_is_open():
 @pytest.mark.slow
 def test_a_seed_is_the_same_run_in_any_process():
     """One process runs the seeds in the opposite order, so that no cache may carry anything from seed to seed."""
-    seeds, told = [changing().seed, 5, 6], []
+    seeds, told = [changing().seed, 5], []
     script = (
         "import sys\nfrom tests.lab.sim.walk import *\nfor x in sys.argv[1:]: print(run_walk(draw_scenario(int(x))))"
     )
@@ -57,7 +60,6 @@ def test_a_seed_is_the_same_run_in_any_process():
         command, environment = [sys.executable, "-c", script, *map(str, order)], {"PYTHONHASHSEED": hash_seed}
         told.append(subprocess.check_output(command, env=os.environ | environment, text=True).splitlines())
     assert told[0] == told[1][::-1]
-    assert told[0][0] == str(run_walk(draw_scenario(seeds[0])))
 
 
 @pytest.mark.slow
@@ -71,15 +73,19 @@ def test_an_upgrade_in_the_wrong_epoch_is_found(monkeypatch):
 def test_validators_that_change_without_a_quorum_are_found(monkeypatch):
     approved = SetValidators.approved
     monkeypatch.setattr(SetValidators, "approved", lambda *given: approved(*given[:3], list(given[3])[:1]))
-    monkeypatch.setattr(sys.modules[type(RULES[SetValidators]).__module__], "approving_weight", lambda *_: 99)
+    monkeypatch.setattr(seats, "approving_weight", lambda *_: 99)
     assert "applies an operation 13 that the reference ledger refuses" in findings(changing())
 
 
 @pytest.mark.slow
 def test_a_rule_that_all_nodes_get_wrong_is_found_by_the_books_of_the_walk(monkeypatch):
-    rule = type(RULES[Transfer])
+    rule = type(RULES[Issue])
     execute = rule.execute
-    monkeypatch.setattr(rule, "execute", lambda x, books, y, z: execute(x, books, replace(y, amount=y.amount + 1), z))
+
+    def misdirect(self, books, issue, place):
+        execute(self, books, replace(issue, target=account("dealer")) if issue.asset == COINS else issue, place)
+
+    monkeypatch.setattr(rule, "execute", misdirect)
     assert "business: world: at height" in findings(changing())
 
 

@@ -36,7 +36,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-from tests.market.market_world import account
+from tests.market.market_world import DAY_MS, account
 from tests.market.small_market import key
 from tests.market.walk import cross_ledger, stage
 from tests.market.walk.books.auditor import Auditor
@@ -62,7 +62,7 @@ def draw_scenario(seed: int) -> Scenario:
     """Return the network and the faults of a seed. A third of the seeds begin under the previous rules version."""
     rules = RULES_VERSIONS[-2] if seed % 3 == 1 else NEWEST_RULES
     drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
-    return replace(drawn, orders=0, offers=0, bound_s=5 * drawn.bound_s)
+    return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s)
 
 
 def run_walk(scenario: Scenario, transcript: TextIO | None = None) -> Outcome:
@@ -244,6 +244,7 @@ class Walk(Business):
         chosen = chance.choices(_BY_FEATURE, [len(set(kinds)) for kinds in _BY_FEATURE], k=chance.choice((1, 2, 3)))
         kinds = [*chain(*chosen), *chance.sample(_KINDS, 2)]
         changes_from, played_at = chance.randrange(1, _STEPS // 2), chance.randrange(8 * _STEPS)
+        is_over_days = room.one_in(5)  # Ballots and income need a record date to pass.
         for step in range(_STEPS):
             self._next_us = self.world.now_us + self._run.scenario.duration_us // _STEPS
             if step == played_at:
@@ -252,6 +253,8 @@ class Walk(Business):
             room.pick((*[walker.fill] * 8, lambda _: walker.operate_together(), lambda _: walker.be_careless()))(kinds)
             if step >= changes_from:
                 walker.send([*self._changes(), *walker.block[0]], walker.block[1])
+            if is_over_days and step % 3 == 2:
+                walker.send(walker.block[0], walker.block[1] + DAY_MS)
             yield
         while self._weights or self._stage.rules_version < NEWEST_RULES or self._has_work:
             # A network makes no blocks for an activation that waits.
