@@ -36,6 +36,7 @@ from p2pledger.engine.consensus.engine import Offence
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.effects import Log, Send
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.archive import if_intact
 from p2pledger.engine.node.batches import likely_digest
 from p2pledger.primitives.chain.messages import (
     BATCH_PIECE_BYTES,
@@ -210,7 +211,7 @@ class Dispersal:
             return
         if any(index >= sent.pieces_count for index in request.indexes):
             raise PeerFault("the peer requested a piece that its head does not list", code="bad_piece")
-        data = self._node.batch(sent.digest)
+        data = if_intact(self._node.batch, sent.digest)
         if data is None:
             return
         for index in request.indexes:

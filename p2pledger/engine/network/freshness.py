@@ -31,6 +31,7 @@ from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
+from p2pledger.engine.node.archive import if_intact
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import MAX_WITNESSES, Answer, Confirmation, Probe, Query
 from p2pledger.primitives.codec import U64_MAX
@@ -124,7 +125,7 @@ class Freshness:
         if self._has_seats:
             return {seat.key: seat.weight for seat in node.validators.members}, node.validators.quorum
         for height in range(max(self._producers_height, node.final_height - _RECENT_BLOCKS), node.final_height):
-            if (data := node.archive.final_block(height + 1)) is not None:
+            if (data := if_intact(node.archive.final_block, height + 1)) is not None:
                 self._producers.append(Block.decode(data).header.proposer)
         self._producers_height = node.final_height
         return Counter(self._producers), _RECENT_BLOCKS // 2 + 1

@@ -25,6 +25,7 @@ from p2pledger.engine.network.branches import BRANCH_BLOCKS, Branches
 from p2pledger.engine.network.effects import Send
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
+from p2pledger.engine.node.archive import if_intact
 from p2pledger.engine.node.effects import Effect, Stage, marks_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BlockMessage, Branch, Chain, Message, WantBranch, WantChain
@@ -140,7 +141,7 @@ class HeaviestTalk(Talk):
         blocks: list[bytes] = []
         size_bytes = 0
         for height in range(max(1, from_height), self._node.final_height + 1):
-            block = self._node.archive.final_block(height)
+            block = if_intact(self._node.archive.final_block, height)
             if block is None or size_bytes + len(block) > PIECE_BYTES or (blocks and len(blocks) >= limit):
                 break
             blocks.append(block)

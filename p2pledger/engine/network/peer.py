@@ -79,7 +79,7 @@ from p2pledger.engine.network.routes import Routes, Routing
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.stream_waits import StreamWaits
 from p2pledger.engine.network.voting import VotingTalk
-from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, Recovery, if_intact
 from p2pledger.engine.node.batches import likely_digest
 from p2pledger.engine.node.effects import (
     Admitted,
@@ -762,7 +762,7 @@ class Peer:
             return
         missing = []
         for digest in digests:
-            data = self.node.batch(digest)
+            data = if_intact(self.node.batch, digest)
             if data is None:
                 missing.append(digest)
             else:

@@ -22,6 +22,7 @@ from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.engine.network.contents import transactions_told
 from p2pledger.engine.network.proved_logs import LOG, prepare_log
 from p2pledger.engine.network.storage_queries import CHUNK_US, chunk_told, storage_told, turns_told
+from p2pledger.engine.node.archive import Damaged, if_intact
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields, Value
@@ -48,7 +49,7 @@ _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
 _HEAVY: Final = ("transactions", "snapshot", LOG)
 """Queries whose answers read a whole block, or from the disk."""
-_REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned)
+_REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
 FAILED: Final = "failed"
 """Code of what this program should have answered and could not."""
 CHECK: Final = "check"
@@ -131,7 +132,7 @@ def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
     try:
         return work()
     except P2PLedgerError:
-        raise  # The disk is damaged, for instance.
+        raise
     except Exception as error:
         *_, (frame, line) = walk_tb(error.__traceback__)
         place = f"{frame.f_code.co_filename.rpartition('/')[2]}, line {line}"
@@ -179,8 +180,8 @@ def answered(query: Query, respond: Callable[[], answers.Reply | answers.ForksAn
         return _refused(query, error)
 
 
-def _refused(query: Query, error: NoAnswer | NotEntitled | PeerFault | Pruned) -> Answer:
-    if isinstance(error, NoAnswer | Pruned):
+def _refused(query: Query, error: NoAnswer | NotEntitled | PeerFault | Pruned | Damaged) -> Answer:
+    if isinstance(error, NoAnswer | Pruned | Damaged):
         return Answer(query.request, error.code, (str(error),))
     return Answer(query.request, "not_entitled" if isinstance(error, NotEntitled) else "bad_arguments", (str(error),))
 
@@ -214,6 +215,15 @@ def _whole_block(node: Node, height: int) -> answers.BlockAnswer:
     if block is None:
         raise NoAnswer("unknown_height", f"height {height} is not in the block log")
     return answers.BlockAnswer(block, node.archive.finalisation(height) or b"", node.archive.receipts(height) or b"")
+
+
+def _block_parts(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
+    """For a node that repairs its copy: the parts that are intact here. The others are empty."""
+    height, archive = fields.integer("height", most=2**62), node.archive
+    if not reader.reads_all:
+        raise reader.refusal("the parts of a block")
+    parts = (archive.final_block, archive.finalisation, archive.receipts)
+    return answers.BlockAnswer(*(if_intact(read, height) or b"" for read in parts))
 
 
 def _batch(node: Node, fields: Fields, reader: Access) -> answers.BatchAnswer:
@@ -345,13 +355,13 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
 def _told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], Answer], int]:
     """What ``transactions_told`` says, or why it says nothing."""
 
-    def refused(fault: PeerFault | Pruned) -> Answer:
+    def refused(fault: PeerFault | Pruned | Damaged) -> Answer:
         code = "bad_arguments" if fault.code == "malformed" else fault.code
         return Answer(query.request, code, (str(fault),))
 
     try:
         work, cost_us = transactions_told(query, node, reader)
-    except (PeerFault, Pruned) as fault:
+    except (PeerFault, Pruned, Damaged) as fault:
         refusal = refused(fault)
         return (lambda: refusal), 1
 
@@ -389,6 +399,7 @@ def _recent(node: Node, fields: Fields, reader: Access) -> EventsAnswer:
 
 _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Reply | answers.ForksAnswer]]]] = {
     "block": (1, _block),
+    "block_parts": (1, _block_parts),
     "batch": (1, _batch),
     "lookup": (1, _lookup),
     "row": (2, _row),

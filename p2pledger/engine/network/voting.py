@@ -23,6 +23,7 @@ from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.routes import Routes
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
+from p2pledger.engine.node.archive import if_intact
 from p2pledger.engine.node.effects import Effect, Mark, Stage
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
@@ -139,7 +140,7 @@ class VotingTalk(Talk):
         blocks: list[bytes] = []
         proved, certificate, size_bytes = 0, b"", 0
         for height in range(first, last + 1):
-            block = node.archive.final_block(height)
+            block = if_intact(node.archive.final_block, height)
             if block is None or size_bytes + len(block) > PIECE_BYTES or (proved and len(blocks) >= limit):
                 break
             blocks.append(block)

@@ -2,16 +2,42 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 from p2pledger import core
+from p2pledger.primitives.errors import NodeStopped
 
-__all__ = ["Archive", "EmptyArchive", "Recovery"]
+__all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch", "if_intact"]
+
+_K = TypeVar("_K")
+
+
+class Damaged(NodeStopped):
+    """A record is stored and cannot be read. It fails the request that needs it, and stops only a node that starts."""
+
+    code = "damaged_store"
+
+
+def if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
+    """Read a record for a purpose that can do without it."""
+    try:
+        return read(key)
+    except Damaged:
+        return None
+
+
+def has_batch(archive: Archive, digest: bytes) -> bool:
+    """Whether a batch is stored, damaged or not."""
+    try:
+        return archive.batch(digest) is not None
+    except Damaged:
+        return True
 
 
 class Archive(Protocol):
-    """Reads of durable records. Absence is None; damage is the implementation's error and stops the node."""
+    """Reads of durable records. Absence is None. ``batch``, ``final_block`` and ``receipts`` may raise ``Damaged``."""
 
     def batch(self, digest: bytes) -> bytes | None:
         """A signed batch."""

@@ -14,7 +14,7 @@ from p2pledger.engine.consensus.pos import PosRule
 from p2pledger.engine.consensus.pow import PowRule
 from p2pledger.engine.consensus.promise import Promise
 from p2pledger.engine.consensus.rule import Clock, Rule
-from p2pledger.engine.node.archive import Archive, Recovery
+from p2pledger.engine.node.archive import Archive, Recovery, if_intact
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -73,7 +73,7 @@ def make_chain_engine(
     # No archive holds the genesis block, but a rival chain may begin on it.
     past = [BlockRef.of(genesis.block.header)] if 0 < final.height <= PAST_BLOCKS else []
     for height in range(max(1, final.height - PAST_BLOCKS), final.height):
-        data = archive.final_block(height)
+        data = if_intact(archive.final_block, height)
         if data is not None:
             past.append(BlockRef.of(Block.decode(data).header))
     return ChainEngine(

@@ -24,7 +24,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.chain import ChainEngine
-from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.archive import Recovery, if_intact
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Log
 from p2pledger.engine.node.eligibility import Standings
@@ -183,7 +183,7 @@ class Heaviest(Family):
             if data is None:
                 break
             block = Block.decode(data)
-            if self._home.archive.final_block(block.height) == data:
+            if if_intact(self._home.archive.final_block, block.height) == data:
                 break
             branch.append(block)
             block_id = block.header.parent

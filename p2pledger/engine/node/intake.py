@@ -23,7 +23,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.queries import remembered
-from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.node.archive import Recovery, has_batch
 from p2pledger.engine.node.batch_makers import Makers
 from p2pledger.engine.node.batch_packing import cut
 from p2pledger.engine.node.batches import (
@@ -413,7 +413,7 @@ class Intake:
 
         Validators that started from a snapshot can be led to do that. The transactions then count as copies.
         """
-        if self._home.archive.batch(digest) is None and not self._retention.is_pruned(digest):
+        if not has_batch(self._home.archive, digest) and not self._retention.is_pruned(digest):
             return True
         return wanted and self._chain.needs(digest)
 

@@ -29,7 +29,7 @@ from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
-from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.archive import Archive, has_batch
 from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
 from p2pledger.engine.node.epochs import Epochs
@@ -212,7 +212,7 @@ class Proposals:
             if held is None:
                 if digest not in self._absent:
                     # The disk is asked once: what gets there later comes through the pool.
-                    if self._archive.batch(digest) is not None or self._retention.is_pruned(digest):
+                    if has_batch(self._archive, digest) or self._retention.is_pruned(digest):
                         return Verdict(block, "batch_already_ordered")
                     self._absent.add(digest)
                 missing.append(digest)

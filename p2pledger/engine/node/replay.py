@@ -32,11 +32,15 @@ def replay(
     limits, spec = limits_of(genesis.parameters), Chainspec.of(genesis)
     application = or_default(application)
     version, height = application.genesis_state(genesis), 0
-    block = genesis.block
+    block, block_id = genesis.block, genesis.block.id
     receipts_root = core.merkle_root([])
     due = NOTHING_DUE
     if recovery.state is not None:
         version, height = recovery.state, recovery.state_height
+    if recovery.state is not None and height < recovery.final_height:
+        above = _final_block(archive, height + 1).header  # The snapshot's own block may be lost.
+        block_id, receipts_root = above.parent, above.parent_receipts_root
+    elif recovery.state is not None:
         block = _final_block(archive, height)
         codes = archive.receipts(height) or b""
         ids = b"".join(
@@ -49,23 +53,23 @@ def replay(
     certified = None
     for next_height in range(height + 1, recovery.final_height + 1):
         following = _final_block(archive, next_height)
-        _compare(block, outcome, following)
+        _compare(block_id, outcome, following)
         columns = [
             core.scan_batch(_final_batch(archive, digest), genesis.network_id, limits) for digest in following.digests
         ]
         certified = (outcome, next_height - 1)
         outcome = application.execute(outcome.version, columns, following.header, spec)
-        block = following
+        block, block_id = following, following.id
     return Chain(block, outcome), certified
 
 
-def _compare(block: Block, outcome: Outcome, following: Block) -> None:
+def _compare(block_id: bytes, outcome: Outcome, following: Block) -> None:
     header = following.header
-    if header.parent != block.id or (header.parent_state_root, header.parent_receipts_root) != outcome.roots:
+    if header.parent != block_id or (header.parent_state_root, header.parent_receipts_root) != outcome.roots:
         raise NodeStopped(
-            f"replaying the stored blocks gives a different state after height {block.height}",
+            f"replaying the stored blocks gives a different state after height {following.height - 1}",
             why=f"root {outcome.state_root.hex()} here, {header.parent_state_root.hex()} in the next header",
-            hint="Delete chain.db and snapshots of this node and let it sync again from its peers",
+            hint="Move chain.db and snapshots away, and keep them until the node has synced again from its peers",
             code="foreign_state_root",
         )
 

@@ -12,6 +12,7 @@ twice, clients get the first outcome.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
 from types import MappingProxyType
@@ -19,7 +20,7 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
-from p2pledger.engine.node.archive import Archive
+from p2pledger.engine.node.archive import Archive, Damaged
 from p2pledger.engine.node.batches import HeldBatch, Segment
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Admitted, TellFinal
@@ -259,9 +260,11 @@ class Desk:
 
     def _executed(self, client: int, identifier: bytes, row: ReplayRow, root: Entry) -> TellFinal:
         """What became of a transaction, and where: in a block that may be long past."""
-        data = self._archive.final_block(row.height)
-        header = root.block.header if data is None else Block.decode(data).header
-        time_ms = 0 if row.height < retention_of(self._archive).first_height else header.time_ms
+        time_ms = 0  # The block is pruned or damaged.
+        with suppress(Damaged):
+            if row.height >= retention_of(self._archive).first_height:
+                data = self._archive.final_block(row.height)
+                time_ms = (root.block if data is None else Block.decode(data)).header.time_ms
         code = row.code.to_bytes(2, "big") + row.operation.to_bytes(2, "big")
         return TellFinal(client, row.height, time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
 

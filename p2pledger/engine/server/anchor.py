@@ -8,6 +8,7 @@ Every failure is a PeerFault or DamagedStore that says which link is broken.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from itertools import chain, pairwise
 
 from p2pledger import core
@@ -54,17 +55,26 @@ def check_receipts(batches: Sequence[core.Columns], codes: bytes, above: Header)
 
 
 def final_block(store: Store, height: int) -> Block:
-    stored = store.block_at(height)
-    if stored is None:
+    data = store.final_block(height)
+    if data is None:
         raise PeerFault(f"final block {height} is not stored", code="missing_block")
-    return Block.decode(stored.data)
+    return Block.decode(data)
+
+
+def highest_start(store: Store) -> int:
+    """The greatest height whose snapshot a start can use. That of the newest block needs its receipts."""
+    height = store.final_height
+    with suppress(DamagedStore):
+        if not height or store.receipts(height) is not None:
+            return height
+    return height - 1
 
 
 def check_blocks(
     genesis: Genesis, store: Store, first: int, last: int, pause: Callable[[], None] = lambda: None
 ) -> None:
     """That the blocks from ``first`` to ``last`` are linked and have their batches and certified receipts."""
-    blocks = (Block.decode(stored.data) for stored in store.blocks(first, last + 1))
+    blocks = (final_block(store, height) for height in range(first, min(last + 1, store.final_height) + 1))
     for block, above in pairwise(chain(blocks, [None])):
         if block is None or block.height > last:
             break
@@ -108,7 +118,7 @@ def _named_snapshot(
         validators.check(headers, certificate.data)
     try:
         snapshot = snapshots.check(snapshots.path_of(height), pause)
-    except DamagedStore as error:  # Its advice to delete the file is for archives.
+    except DamagedStore as error:
         raise PeerFault(error.what, why=error.why, code="bad_snapshot") from None
     if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
         raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")

@@ -70,15 +70,13 @@ class StoreArchive:
         held = self._held("block", block_id)
         if held is not None:
             return held
-        stored = self._store.block(block_id)
-        return None if stored is None else stored.data
+        return self._store.block_data(block_id)
 
     def final_block(self, height: int) -> bytes | None:
         block_id = self._held("final", height)
         if block_id is not None:
             return self.block(block_id)
-        stored = self._store.block_at(height)
-        return None if stored is None else stored.data
+        return self._store.final_block(height)
 
     def finalisation(self, height: int) -> bytes | None:
         block_id = self._held("final", height)

@@ -27,6 +27,8 @@ The node accepts, one JSON object a line:
     {"open": 40123, "skew_ms": 0}                            start from the files, at this port if it is free, with a
                                                              clock that has this skew from its first moment
 
+A node that repairs its store before it starts reports its port early, and takes ``peers`` at once.
+
 A command takes effect before any frame that was sent after it, so the parent need not wait for an acknowledgement.
 
 A node with a command pipe also keeps ``validators.json`` up to date (``directory/validators_file.py``).
@@ -127,6 +129,8 @@ class _OrderedNode:
         self._first_skew_ms = 0.0
         """The skew of the time on which the server's clock runs. Later skews count from it."""
         self._unread = bytearray()
+        self._deferred: bytearray | None = None
+        """The orders that came while the node repaired its store; None at other times."""
 
     async def hear_stop(self) -> None:
         await self._stop.wait()
@@ -137,7 +141,13 @@ class _OrderedNode:
         async with trio.open_nursery() as nursery:
 
             async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:
-                await serve(self._served, unix_time=self._unix_time, echo=self._heard, task_status=task_status)
+                await serve(
+                    self._served,
+                    unix_time=self._unix_time,
+                    echo=self._heard,
+                    awaits_peers=self._orders is not None,
+                    task_status=task_status,
+                )
                 nursery.cancel_scope.cancel()
 
             async def close_when_asked() -> None:
@@ -155,6 +165,9 @@ class _OrderedNode:
             self._record_validators()
             self._reporter.tell(port=server.port, pid=os.getpid())
             self.takes_orders.set()
+            if self._deferred is not None:
+                self._unread[:0], self._deferred = self._deferred, None
+                self._obey_unread()
             height = await server.wait_ready()
             later = {"may_vote": True} if server.may_vote and not server.votes else {}
             self._reporter.tell(ready=True, height=height, votes=server.votes, **later)
@@ -168,9 +181,13 @@ class _OrderedNode:
     def _unix_time(self) -> float:
         return time.time() + self._first_skew_ms / 1_000
 
-    def _heard(self, level: str, event: str, fields: object) -> None:
+    def _heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
         if event == "epoch":
             self._record_validators()
+        elif event == "repair_listening" and self._deferred is None:
+            self._deferred = bytearray()
+            self._reporter.tell(port=dict(fields)["port"], pid=os.getpid())
+            self.takes_orders.set()
 
     def _record_validators(self) -> None:
         if self._orders is not None and self._server is not None and (validators := self._server.validators()):
@@ -209,6 +226,11 @@ class _OrderedNode:
         if not isinstance(order, dict):
             raise ValueError("a command must be a JSON object")
         server = self._server
+        if self._deferred is not None:
+            self._deferred += line + b"\n"
+            if "peers" in order:  # The repair reads them from the file.
+                write_config(replace(self._config, peers=peers_of(order["peers"], where="an order")))
+            return
         if server is None:
             if "open" in order:
                 config, port = self._config, int(order["open"])

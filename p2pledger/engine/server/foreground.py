@@ -18,7 +18,17 @@ from p2pledger.engine.server.serve import serve
 
 __all__ = ["run_in_foreground"]
 
-_SHOWN: Final = ("starting", "listening", "ended", "store_note", "clock_behind", "snapshot_", "state_sync", "rules")
+_SHOWN: Final = (
+    "starting",
+    "listening",
+    "ended",
+    "store_note",
+    "clock_behind",
+    "snapshot_",
+    "state_sync",
+    "repair",
+    "rules",
+)
 """Beginnings of events that are said, beside health and errors. The log has the rest."""
 
 

@@ -28,7 +28,7 @@ from p2pledger.engine.server.health import STATES, Health
 from p2pledger.engine.server.resources import memory
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
-from p2pledger.engine.server.scrubbing import Progress
+from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.errors import InvalidInput
 
@@ -117,9 +117,10 @@ def exposition(sample: Sample) -> str:
     add("proposals_total", "Leader slots of each validator by outcome, as this node saw them.", turns)
     if sample.scrubbed is not None:
         scrubbed, kinds = sample.scrubbed, [damage.kind for damage in sample.scrubbed.findings]
-        damaged = {_labels(kind=kind): kinds.count(kind) for kind in ("block", "snapshot")}
-        add("damaged", "Damaged blocks and snapshots on its disk; 64 at most.", damaged)
-        first = min((damage.height for damage in scrubbed.findings), default=0)
+        damaged = {_labels(kind=kind): kinds.count(kind) for kind in DAMAGE_KINDS}
+        add("damaged", "Damage on its disk that it could not repair; 64 at most.", damaged)
+        add("repaired_total", "Damage on its disk that it has repaired.", scrubbed.repaired)
+        first = min((one.height for one in scrubbed.findings if one.kind in ("block", "snapshot")), default=0)
         add("first_damaged_height", "Lowest height of the damaged blocks and snapshots, or 0.", first)
         add("scrub_height", "Next block of the check for damage; 0 between passes.", scrubbed.next_height)
         add("scrub_timestamp_seconds", "End of the last full check for damage, or 0.", scrubbed.passed_s)

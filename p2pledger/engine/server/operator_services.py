@@ -1,4 +1,4 @@
-"""The services that a node runs for its operator: validator contacts, health, metrics and the check for damage."""
+"""The services that a node runs for its operator: validator contacts, health and metrics."""
 
 from __future__ import annotations
 
@@ -33,13 +33,22 @@ _FOLLOWERS_S: Final = 10.0
 class Attendant:
     """Gives the peer its ceilings, and answers ``contacts``, ``health``, ``has_called`` and ``attendance`` for it."""
 
-    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, store: Store, *, now_ms: int) -> None:
+    def __init__(
+        self,
+        peer: Peer,
+        config: ServerConfig,
+        journal: Journal,
+        store: Store,
+        *,
+        now_ms: int,
+        scrubber: Scrubber | None = None,
+    ) -> None:
         self._peer = peer
         self._config = config
         self._journal = journal
         self._exchange = Exchange(peer, config, journal, now_ms)
         least_height = self._exchange.contacts.height
-        self._scrubber = Scrubber(peer.genesis, store)
+        self._scrubber = scrubber or Scrubber(peer.genesis, store)
         self._index_height: int | None = None
         self._export_height: int | None = None
         self._monitor = Monitor(
@@ -75,11 +84,10 @@ class Attendant:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
 
     async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
-        """Start the heartbeat, the check for damage, the log of memory and disk, and what the settings ask for."""
+        """Start the heartbeat, the log of memory and disk, and what the settings ask for."""
         server.health = self._monitor.health
         nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.steady_ms)
         nursery.start_soon(self._monitor.watch)
-        nursery.start_soon(self._scrubber.run, self._journal)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
         if self._config.metrics:
             from p2pledger.engine.server.metrics import Sample, serve_metrics  # Other nodes start sooner without HTTP.

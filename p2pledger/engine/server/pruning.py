@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
@@ -42,6 +43,8 @@ from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 __all__ = ["Pruner", "in_background", "prune_directory"]
 
 _BETWEEN_SLICES_S: Final = 0.005
+_MAX_INDEX_WAITS: Final = 10
+"""Attempts to replace a damaged anchor that wait for an index which stands still: about five minutes."""
 
 
 class Pruner:
@@ -61,8 +64,13 @@ class Pruner:
         self._pause = pause
         self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
         self._has_rebuilt = False
+        self._index_waits = 0, 0
         self.is_paced = False
         """Whether a node runs beside it, so that the proof of a snapshot takes its time."""
+        self.damaged_anchor = 0
+        """The height of an anchor that the scrub has found damaged."""
+        self.report: Callable[[str, int], None] = lambda kind, height: None
+        """Told of the snapshot, or the block, that may have made a proof fail."""
 
     def prune(self) -> int:
         """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
@@ -76,35 +84,76 @@ class Pruner:
         store.transfer()
         first, final = store.first_height, store.final_height
         wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
-        highest = min(final - 1, self._indexed_height(final))
-        anchor = max((height for height in self._snapshots.heights() if height <= highest), default=0)
+        anchor = self._next_anchor(final, self._indexed_height(final))
         below = min(wanted, anchor)
         if below <= first:
             return 0
         if (hold := lowest_hold(self._config.directory)) is not None and hold.height <= first:
             raise hold.waiting()
+        self._prove(anchor, final)
+        try:
+            while store.first_height < (below := self._unheld(below)):
+                store.prune(below, anchor)
+                self._pause()
+                time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
+        except DamagedStore:
+            self.report("block", below)
+            raise
+        finally:
+            self._snapshots.anchor_height = store.anchor_height
+        self._remove_old_snapshots()
+        return store.first_height - first
+
+    def replace_anchor(self) -> None:
+        """Let a newer snapshot take the place of a damaged anchor, if there is one. No block is deleted."""
+        store, final = self._store, self._store.final_height
+        if not 0 < self.damaged_anchor == store.anchor_height:
+            return
+        indexed = self._indexed_height(final)
+        self._index_waits = (indexed, self._index_waits[1] + 1 if self._index_waits[0] == indexed else 0)
+        if self._index_waits[1] >= _MAX_INDEX_WAITS:  # It needs the damaged snapshot, and begins anew at the next one.
+            indexed = final
+        if (anchor := self._next_anchor(final, indexed)) > store.anchor_height:
+            self._prove(anchor, final)
+            store.move_anchor(anchor)
+            self._snapshots.anchor_height = anchor
+            self._snapshots.set_aside(self.damaged_anchor)
+            self._remove_old_snapshots()
+
+    def _next_anchor(self, final: int, indexed: int) -> int:
+        highest = min(final - 1, indexed)
+        return max((height for height in self._snapshots.heights() if height <= highest), default=0)
+
+    def _prove(self, anchor: int, final: int) -> None:
+        suspects = [("snapshot", anchor), ("block", anchor + 1)]
+        heights = count(anchor + 1)
+
+        def passed_block() -> None:
+            height = next(heights)
+            suspects[:] = ("block", height), ("block", height + 1)
+            self._pause()
+
         try:
             self.rebuild_turns()
             pause = Pacer(self._pause) if self.is_paced else self._pause
-            prove_snapshot(store, self._snapshots, anchor, self._validators, pause)
-            check_blocks(self._genesis, store, anchor, final, self._pause)
+            prove_snapshot(self._store, self._snapshots, anchor, self._validators, pause)
+            suspects[0] = "block", anchor
+            check_blocks(self._genesis, self._store, anchor, final, passed_block)
         except (PeerFault, DamagedStore) as error:
+            if self._validators is not None:
+                suspects.append(("turn", self._validators.epoch + 1))
+            for suspect in suspects if error.code != "no_certificate" else ():
+                self.report(*suspect)
             raise P2PLedgerError(
                 f"nothing is pruned, since the snapshot of height {anchor} cannot replace the blocks below it",
                 why=str(error),
                 # While a node catches up, the certificate comes after the blocks that it proves.
                 code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",
             ) from None
-        try:
-            while store.first_height < (below := self._unheld(below)):
-                store.prune(below, anchor)
-                self._pause()
-                time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
-        finally:
-            self._snapshots.anchor_height = store.anchor_height
+
+    def _remove_old_snapshots(self) -> None:
         with translated(str(self._snapshots.directory)):
             self._snapshots.remove_old()
-        return store.first_height - first
 
     def _unheld(self, below: int) -> int:
         """Asked before each slice, since a follower may start while the node prunes."""

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from time import monotonic
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 import trio
 
 from p2pledger.engine.ledger.finality import Turn
 from p2pledger.engine.ledger.snapshot import MAX_CHUNK_BYTES
+from p2pledger.engine.node.archive import Damaged
 from p2pledger.engine.node.retention import Retention
 from p2pledger.engine.server.archive import StoreArchive
-from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots, chunk_at
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -21,12 +24,17 @@ from p2pledger.primitives.codec import decode_own
 
 __all__ = ["RetainingArchive"]
 
+_T = TypeVar("_T")
 _MOST_OPEN: Final = 2
 _IDLE_S: Final = 30.0
 
 
 class RetainingArchive(StoreArchive, Retention):
-    """A snapshot that somebody downloads stays open, so the download survives when a newer one replaces the file."""
+    """A snapshot that somebody downloads stays open, so the download survives when a newer one replaces the file.
+
+    Damage is told to ``report``, by its kind and its height, epoch or digest. Where absence would be a wrong answer the
+    read raises ``Damaged``, and otherwise it returns None.
+    """
 
     keeps_turns = True
 
@@ -36,6 +44,46 @@ class RetainingArchive(StoreArchive, Retention):
         self._reading = threading.Lock()
         self._open: dict[int, tuple[IO[bytes], float]] = {}
         self.turns_wanted = trio.Event()
+        self.report: Callable[[str, int | bytes], None] = lambda kind, item: None
+
+    def _read(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T:
+        try:
+            return read()
+        except (DamagedStore, StorageFailed) as error:
+            raise self._damaged(kind, item) from error
+
+    def _damaged(self, kind: str, item: int | bytes) -> Damaged:
+        self.report(kind, item)
+        name = f"{kind} {item.hex() if isinstance(item, bytes) else item}"
+        hint = "The node fetches a good copy from its peers: ask again, or ask another node"
+        return Damaged(f"{name} is damaged on this node's disk", hint=hint)
+
+    def _kept(self, read: Callable[[int], bytes | None], height: int) -> bytes | None:
+        """Read a part that every kept block has."""
+        data = self._read(partial(read, height), "block", height)
+        if data is None and self._read(partial(self._store.keeps, height), "block", height):
+            raise self._damaged("block", height)
+        return data
+
+    def _or_none(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T | None:
+        with suppress(Damaged):
+            return self._read(read, kind, item)
+        return None
+
+    def batch(self, digest: bytes) -> bytes | None:
+        return self._read(partial(super().batch, digest), "batch", digest)
+
+    def final_block(self, height: int) -> bytes | None:
+        return self._kept(super().final_block, height)
+
+    def receipts(self, height: int) -> bytes | None:
+        return self._kept(super().receipts, height)
+
+    def block(self, block_id: bytes) -> bytes | None:
+        return self._or_none(partial(super().block, block_id), "block", block_id)
+
+    def finalisation(self, height: int) -> bytes | None:
+        return self._or_none(partial(super().finalisation, height), "block", height)
 
     @property
     def first_height(self) -> int:
@@ -50,12 +98,15 @@ class RetainingArchive(StoreArchive, Retention):
         return self._store.proved_epoch()
 
     def is_pruned(self, digest: bytes) -> bool:
-        return self._store.is_pruned(digest)
+        return bool(self._or_none(partial(self._store.is_pruned, digest), "batch", digest))
 
     def turn(self, epoch: int) -> bytes | None:
-        return self._held("turn", epoch) or self._store.turn(epoch)
+        return self._held("turn", epoch) or self._or_none(partial(self._store.turn, epoch), "turn", epoch)
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+        return self._or_none(partial(self._closing, height), "block", height)
+
+    def _closing(self, height: int) -> tuple[list[bytes], bytes] | None:
         last = self._store.block_at(height)
         if last is None:
             return None
@@ -91,7 +142,7 @@ class RetainingArchive(StoreArchive, Retention):
 
     def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
         path = self._snapshots.path_of(height)
-        with self._reading, suppress(OSError, DamagedStore):
+        with self._reading, suppress(OSError, DamagedStore):  # Not reported: the cursor may be wrong.
             file = self._open.pop(height)[0] if height in self._open else path.open("rb")
             self._open[height] = file, monotonic()
             if len(self._open) > _MOST_OPEN:

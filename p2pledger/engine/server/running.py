@@ -110,6 +110,8 @@ class RunningServer:
         shaper: Shaper,
     ) -> None:
         self.port = port
+        self.peer_addresses: Mapping[bytes, Address] = {}
+        """What ``set_peers`` was told last."""
         self.votes = self.may_vote = votes
         self._clock = clock
         self._shaper = shaper
@@ -120,6 +122,7 @@ class RunningServer:
 
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
         """Where the other nodes are now, by node key."""
+        self.peer_addresses = addresses
         self._sessions.set_peers(addresses)
 
     def shun(self, keys: Iterable[bytes]) -> None:

@@ -1,12 +1,14 @@
-"""Checks old blocks, batches and snapshots for damage while the node runs.
+"""Checks old blocks, batches and snapshots for damage while the node runs, and has them repaired (``repair.py``).
 
-A pass reads every final block that is kept, from the oldest, and then every snapshot. It compares each row with its
-checksum and with the hashes that the chain has of it, as ``verify`` does for pruned stores (``anchor.py``). It checks
-no signatures and executes nothing. A pass begins shortly after the start, and again six hours after the last one ended.
+A pass reads every final block that is kept, from the oldest, then the indexes of ``chain.db``, and then every snapshot.
+It compares each row with its checksum and with the hashes that the chain has of it, as ``verify`` does for pruned
+stores (``anchor.py``). It checks no signatures and executes nothing. A pass begins shortly after the start, and again
+six hours after the last one ended. Damage that a reader reports is checked at once.
 
 The work runs in a thread, with a connection of its own, and rests so that it takes 2 % of the elapsed time. That
-includes its waits for the disk, so a slow disk is read more slowly. ``scrub.json`` keeps the position and the findings
-across restarts. Findings are checked again every minute, so they go when the data is repaired, pruned or deleted.
+includes its waits for the disk, so a slow disk is read more slowly. Damage is repaired where it is met, so nothing
+queues but the bounded reports. What cannot be repaired is a *finding*, and is tried again at least every minute.
+``scrub.json`` keeps the position and the findings across restarts.
 """
 
 from __future__ import annotations
@@ -14,66 +16,99 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 import trio
 
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.network.transport.opening import LogLine
 from p2pledger.engine.server.anchor import check_receipts, prove_snapshot, scanned
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.repair import Repairer
+from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.storage.damage_reports import take_report
+from p2pledger.engine.storage.damaged_rows import INDEXED_TABLES, is_structural, want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
+from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
 from p2pledger.primitives.text.parsers import parse_json
 
 SCRUB_FILE: Final = "scrub.json"
 FIRST_PASS_S: Final = 30.0
-REPAIR_HINT: Final = "docs/operating/monitoring.md says how to repair it"
+REPAIR_HINT: Final = "Check the disk, and keep the files; docs/operating/storage.md says where to find a good copy"
 _BETWEEN_PASSES_S: Final = 6 * 3_600.0
+_AFTER_UNLISTED_S: Final = 600.0
+_FIRST_RETRY_S: Final = 1.0
 _RECHECK_S: Final = 60.0
+_LOOK_S: Final = 1.0
+"""Time between two looks for the reports of other threads and processes."""
 _SLICE_S: Final = 0.001
 """Work between two rests. The node's loop may have to wait so long for the GIL."""
 _REST_FACTOR: Final = 49
 _MAX_REST_S: Final = 30.0
 _MAX_FINDINGS: Final = 64
+_MAX_REPORTS: Final = 256
+DAMAGE_KINDS: Final = ("file", "block", "batch", "turn", "snapshot")
+_Item: TypeAlias = tuple[str, int | bytes]
 
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """``kind`` is ``block`` (with its batches, receipts and certificate) or ``snapshot``."""
+    """``kind`` is ``block`` (with its batches, receipts and certificate), ``snapshot``, ``turn`` (the validator-set
+    proof of the epoch ``height``), ``batch`` (by its ``digest``, where a reader did not know the block) or ``file``.
+    """
 
     kind: str
     height: int
     why: str
+    digest: str = ""
+
+    @property
+    def item(self) -> _Item:
+        return self.kind, bytes.fromhex(self.digest) or self.height
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.height:,} is damaged: {self.why}"
+        noun = "the validator-set proof of epoch" if self.kind == "turn" else self.kind
+        return f"{noun} {self.height:,} is damaged: {self.why}" if self.height else self.why
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """``next_height`` is 0 between passes. ``passed_s`` is the Unix time at which the last one ended, 0 if none has."""
+    """``next_height`` is 0 between passes. ``passed_s`` is the Unix time at which the last one ended, 0 if none has.
+
+    ``repaired`` counts all damage that has gone since the file was made.
+    """
 
     next_height: int = 0
     passed_s: int = 0
     findings: tuple[Damage, ...] = ()
+    repaired: int = 0
 
     @classmethod
     def load(cls, directory: Path) -> Progress:
         """A missing or unreadable file means that the check starts anew."""
         try:
             found = parse_json(read_bounded(directory / SCRUB_FILE))
-            findings = [Damage(str(one["kind"]), _natural(one["height"]), str(one["why"])) for one in found["findings"]]
-            return cls(_natural(found["next_height"]), _natural(found["passed_s"]), tuple(findings[:_MAX_FINDINGS]))
+            findings = tuple(map(_damage_of, found["findings"][:_MAX_FINDINGS]))
+            numbers = _natural(found["next_height"]), _natural(found["passed_s"])
+            return cls(*numbers, findings, _natural(found.get("repaired", 0)))
         except (OSError, ValueError, TypeError, KeyError, P2PLedgerError):
             return cls()
+
+
+def _damage_of(values: dict[str, object]) -> Damage:
+    kind = DAMAGE_KINDS[DAMAGE_KINDS.index(str(values["kind"]))]
+    digest = bytes.fromhex(str(values.get("digest", ""))).hex()
+    return Damage(kind, _natural(values["height"]), str(values["why"]), digest)
 
 
 def _natural(value: object) -> int:
@@ -93,53 +128,114 @@ class Throttle:
         worked_s = self._clock_s() - self._resumed_s
         if worked_s >= _SLICE_S:
             self._sleep(min(_REST_FACTOR * worked_s, _MAX_REST_S))
-            self._resumed_s = self._clock_s()
+            self.restart()
+
+    def restart(self) -> None:
+        """The time since the last rest does not count as work."""
+        self._resumed_s = self._clock_s()
 
 
 class Scrubber:
-    """For one open store. ``progress`` is replaced as a whole, so any thread may read it."""
+    """For one open store. ``progress`` is replaced as a whole, so any thread may read it.
 
-    def __init__(self, genesis: Genesis, store: Store) -> None:
-        self._genesis, self._store = genesis, store
+    Without ``sources`` it only finds damage. ``replace_snapshot`` is told the height of a damaged snapshot.
+    """
+
+    def __init__(
+        self,
+        genesis: Genesis,
+        store: Store,
+        sources: Sources | None = None,
+        replace_snapshot: Callable[[int], None] = lambda height: None,
+    ) -> None:
+        self._genesis, self._store, self.sources = genesis, store, sources
         self._snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+        self._replace_snapshot = replace_snapshot
+        self.repairer = None if sources is None else Repairer(genesis, store, sources, trio.from_thread.check_cancelled)
         self.progress = self._saved = Progress.load(store.directory)
+        if store.is_rebuilt:
+            self.progress = replace(self.progress, next_height=0)
+        self._last_height = 0
+        self._rows = 0, 0
+        """The table and the rowid at which the check of the indexes goes on."""
+        self._reports: dict[_Item, None] = {}
+        self._logged: set[_Item] = set()
+        self._has_unlisted = False
+        """Whether this pass has met damage that it could neither repair nor list."""
+        self._woken, self._look_s = trio.Event(), -float("inf")
+        self._log: LogLine = lambda level, event, fields: None
+        self._after_repair: Callable[[], None] = lambda: None
+
+    def report(self, kind: str, item: int | bytes) -> None:
+        """Have something checked soon: by its height or epoch, a batch by its digest, a block also by its identifier.
+
+        Any thread may call. A report that finds no room is dropped, and made again by the next read.
+        """
+        if len(self._reports) < _MAX_REPORTS:
+            self._reports[kind, item] = None
+
+    def report_now(self, kind: str, item: int | bytes) -> None:
+        """The same from the node's own thread, which can wake the scrubber."""
+        self.report(kind, item)
+        self._woken.set()
 
     async def run(self, journal: Journal) -> None:
         """Until it is cancelled. No error of the store ends the node here."""
-        own_thread, logged = trio.CapacityLimiter(1), set[Damage]()
+        own_thread = trio.CapacityLimiter(1)
+        self._log = lambda level, event, fields: trio.from_thread.run_sync(journal.write, level, event, fields)
 
-        def sleep(duration_s: float) -> None:
-            trio.from_thread.run(trio.sleep, duration_s)
+        def work(is_recheck_due: bool, duration_s: float) -> None:
+            throttle = Throttle(lambda rest_s: trio.from_thread.run(self._wait, rest_s), time.monotonic)
+            self._after_repair = throttle.restart
 
-        def work(duration_s: float) -> None:
-            pause = Throttle(sleep)
+            def pause() -> None:
+                throttle()
+                self.take_reports()
+
             try:
-                self.recheck(pause)
-                until_s = time.monotonic() + duration_s
+                self.take_reports()
+                if is_recheck_due:
+                    self.recheck(pause)
                 if duration_s:
+                    until_s = time.monotonic() + duration_s
                     known = len(self.progress.findings)
                     self.scrub(pause, lambda: time.monotonic() > until_s or len(self.progress.findings) > known)
             finally:
                 self.save()
 
-        due_s = trio.current_time() + FIRST_PASS_S
+        now_s = trio.current_time()
+        due_s = now_s + (0 if self._store.is_rebuilt else FIRST_PASS_S)
+        recheck_s, retry_s = now_s, _FIRST_RETRY_S
         while True:
-            is_due = trio.current_time() >= due_s
+            now_s, known = trio.current_time(), len(self.progress.findings)
+            is_due, is_recheck_due = now_s >= due_s, bool(known) and now_s >= recheck_s
             try:
-                if is_due or self.progress.findings:
-                    await trio.to_thread.run_sync(work, _RECHECK_S if is_due else 0.0, limiter=own_thread)
+                if is_due or is_recheck_due or self._reports:
+                    async with nullcontext() if self.sources is None else self.sources.opened():
+                        await trio.to_thread.run_sync(work, is_recheck_due, is_due * _RECHECK_S, limiter=own_thread)
                 if is_due and not self.progress.next_height:
-                    due_s = trio.current_time() + _BETWEEN_PASSES_S
-                    journal.write("info", "scrubbed", (("findings", len(self.progress.findings)),))
+                    due_s = trio.current_time() + (_AFTER_UNLISTED_S if self._has_unlisted else _BETWEEN_PASSES_S)
+                    self._has_unlisted = False
+                    fields = (("findings", len(self.progress.findings)), ("repaired", self.progress.repaired))
+                    journal.write("info", "scrubbed", fields)
             except P2PLedgerError as error:
-                due_s = trio.current_time() + _RECHECK_S
+                due_s = max(due_s, trio.current_time() + _RECHECK_S)
                 journal.write("error", "scrub_failed", (("sentence", str(error)),))
-            for damage in self.progress.findings:
-                if damage not in logged:
-                    fields = (("kind", damage.kind), ("height", damage.height))
-                    journal.write("error", "store_damaged", (*fields, ("sentence", f"{damage}; {REPAIR_HINT}")))
-            logged = set(self.progress.findings)
-            await trio.sleep_until(min(due_s, trio.current_time() + _RECHECK_S))
+            if is_recheck_due or not known:
+                retry_s = min(2 * retry_s, _RECHECK_S) if known else _FIRST_RETRY_S
+                recheck_s = trio.current_time() + retry_s
+            await self._wait(max(0.0, min(due_s - trio.current_time(), _LOOK_S)))
+
+    async def _wait(self, duration_s: float) -> None:
+        """Sleep until there is a report, at most so long."""
+        with trio.move_on_after(duration_s):
+            await self._woken.wait()
+        if self._woken.is_set():
+            self._woken = trio.Event()
+        if trio.current_time() >= self._look_s:
+            self._look_s = trio.current_time() + _LOOK_S
+            if item := take_report(self._store.directory):
+                self.report("batch" if isinstance(item, bytes) else "block", item)
 
     def save(self) -> None:
         if self.progress != self._saved:
@@ -147,63 +243,147 @@ class Scrubber:
                 write_durably(self._store.directory / SCRUB_FILE, json.dumps(asdict(self.progress)).encode() + b"\n")
                 self._saved = self.progress
 
+    def take_reports(self) -> None:
+        """Check and repair what readers have reported. Known findings wait for their next ``recheck``."""
+        for kind, item in list(self._reports):
+            del self._reports[kind, item]
+            if kind == "block" and isinstance(item, bytes):
+                try:
+                    item = self._store.height_of(item) or 0
+                except NodeStopped:
+                    continue  # The next pass meets it too.
+            if item and all(one.item != (kind, item) for one in self.progress.findings):
+                self._settle(self._store, kind, item, lambda: None)
+
     def recheck(self, pause: Callable[[], None]) -> None:
-        """Drop the findings that no longer hold."""
+        """Try to repair the findings again, and drop those that no longer hold."""
         if self.progress.findings:
             with self._store.reading() as reader:
-                findings = [self._check(reader, one.kind, one.height, pause) for one in self.progress.findings]
-            self.progress = replace(self.progress, findings=tuple(filter(None, findings)))
+                for damage in self.progress.findings:
+                    self._settle(reader, *damage.item, pause)
 
     def scrub(self, pause: Callable[[], None], is_enough: Callable[[], bool] = lambda: False) -> None:
-        """Continue the present pass, or begin one, until it ends or ``is_enough`` after a block."""
+        """Continue the present pass, or begin one, until it ends or ``is_enough`` after a step."""
         with self._store.reading() as reader:
             for height in self._heights(reader):
-                self._note(self._check(reader, "block", height, pause))
+                self._settle(reader, "block", height, pause)
                 self.progress = replace(self.progress, next_height=height + 1)
                 if is_enough():
                     return
-            for height in self._snapshots.heights():
-                self._note(self._check(reader, "snapshot", height, pause))
+            while self._rows[0] < len(INDEXED_TABLES):
+                self._check_rows(reader, pause)
+                if self.progress.next_height and is_enough():
+                    return
+            for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
+                self._settle(reader, "snapshot", height, pause)
+        self._last_height, self._rows = 0, (0, 0)
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
 
     def _heights(self, reader: Store) -> Iterator[int]:
-        """Those that were final at the call, without those that are pruned meanwhile."""
-        last = reader.final_height
+        """Those that were final when the pass began or resumed, without those that are pruned meanwhile."""
+        last = self._last_height = self._last_height or reader.final_height
         if self.progress.next_height > last + 1:  # The block log was replaced.
             self.progress = replace(self.progress, next_height=0)
         while (height := max(self.progress.next_height, self._store.first_height)) <= last:
             yield height
 
-    def _note(self, damage: Damage | None) -> None:
-        findings = self.progress.findings
-        if damage is not None and len(findings) < _MAX_FINDINGS:
-            if all((one.kind, one.height) != (damage.kind, damage.height) for one in findings):
-                self.progress = replace(self.progress, findings=(*findings, damage))
+    def _check_rows(self, reader: Store, pause: Callable[[], None]) -> None:
+        table, after = self._rows
+        try:
+            last, epochs = reader.check_rows(INDEXED_TABLES[table], after)
+        except DamagedStore as error:
+            last, epochs = None, []
+            self._give_up_file(error)
+        for epoch in epochs:
+            self._settle(reader, "turn", epoch, pause)
+        self._rows = (table + 1, 0) if last is None else (table, last)
+        pause()
 
-    def _check(self, reader: Store, kind: str, height: int, pause: Callable[[], None]) -> Damage | None:
+    def _give_up_file(self, error: P2PLedgerError) -> None:
+        if not wanted_rebuild(self._store.directory):
+            want_rebuild(self._store.directory, error.why)
+        self._settle(self._store, "file", 0, lambda: None)
+
+    def _settle(self, reader: Store, kind: str, item: int | bytes, pause: Callable[[], None]) -> None:
+        """Check one thing, repair it if it is damaged, and keep it among the findings if that fails."""
+        known = next((one for one in self.progress.findings if one.item == (kind, item)), None)
+        damage = found = self._check(reader, kind, item, pause)
+        cause = ""
+        if found is not None and self.repairer is not None:
+            cause = self._repair(self.repairer, found)
+            self._after_repair()
+            damage = self._check(reader, kind, item, lambda: None) if kind != "file" else found
+        findings = [one for one in self.progress.findings if one.item != (kind, item)]
+        fields = (("kind", kind), ("height", 0 if isinstance(item, bytes) else item))
+        if damage is None:
+            self._logged.discard((kind, item))
+            if gone := found or known:
+                self.progress = replace(self.progress, findings=tuple(findings), repaired=self.progress.repaired + 1)
+                self._log("warning", "repaired", (*fields, ("sentence", str(gone))))
+        elif len(findings) >= _MAX_FINDINGS:
+            self._has_unlisted = True
+        else:
+            findings.append(damage)
+            findings.sort(key=lambda one: (DAMAGE_KINDS.index(one.kind), one.height, one.digest))
+            self.progress = replace(self.progress, findings=tuple(findings[:_MAX_FINDINGS]))
+            if (kind, item) not in self._logged:
+                self._logged.add((kind, item))
+                sentence = ". ".join(filter(None, (str(damage), cause, REPAIR_HINT)))
+                self._log("error", "store_damaged", (*fields, ("sentence", sentence)))
+
+    def _repair(self, repairer: Repairer, damage: Damage) -> str:
+        """Return why it has failed, if that is known."""
+        try:
+            if damage.kind == "snapshot":
+                if damage.height != self._store.anchor_height:
+                    self._snapshots.set_aside(damage.height)
+                self._replace_snapshot(damage.height)
+            elif damage.kind != "file":
+                repairer.repair(*damage.item)
+        except P2PLedgerError as error:
+            if is_structural(error):
+                self._give_up_file(error)
+            return "Not repaired: " + ": ".join(filter(None, (error.what, error.why)))
+        return ""
+
+    def _check(self, reader: Store, kind: str, item: int | bytes, pause: Callable[[], None]) -> Damage | None:
         damage = None
         try:
-            (self._check_block if kind == "block" else self._check_snapshot)(reader, height, pause)
+            if isinstance(item, bytes):
+                reader.batch(item)
+            elif kind == "block":
+                self._check_block(reader, item, pause)
+            elif kind == "snapshot":
+                self._check_snapshot(reader, item, pause)
+            elif kind == "turn":
+                reader.turn(item)
+            elif why := wanted_rebuild(self._store.directory):
+                damage = Damage(kind, 0, f"{CHAIN_FILE} is damaged ({why}): restart the node, which rebuilds the file")
         except P2PLedgerError as error:
-            if kind == "block":
-                is_kept = self._store.keeps(height)
-            else:
-                is_kept = self._snapshots.path_of(height).exists()
-            if is_kept:
-                damage = Damage(kind, height, ": ".join(filter(None, (error.what, error.why))))
+            why = ": ".join(filter(None, (error.what, error.why)))
+            if isinstance(item, bytes):
+                damage = Damage(kind, 0, why, item.hex())
+            elif self._is_kept(kind, item):
+                damage = Damage(kind, item, why)
         pause()
         return damage
+
+    def _is_kept(self, kind: str, height: int) -> bool:
+        if kind == "snapshot":
+            return height == self._store.anchor_height or self._snapshots.path_of(height).exists()
+        return kind != "block" or self._store.keeps(height)
 
     def _check_block(self, reader: Store, height: int, pause: Callable[[], None]) -> None:
         block, batches = _sound_block(reader, height), []
         for digest in block.digests:
             batches.append(scanned(self._genesis, digest, reader.batch(digest)))
             pause()
-        receipts = reader.receipts(height)
+        if (receipts := reader.receipts(height)) is None:
+            raise PeerFault("its receipts are missing", code="bad_receipts")
         if (above := _block_above(reader, height)) is not None:
             if above.header.parent != block.id:
                 raise PeerFault("the block above it has another parent", code="broken_chain")
-            check_receipts(batches, b"" if receipts is None else receipts.codes, above.header)
+            check_receipts(batches, receipts.codes, above.header)
 
     def _check_snapshot(self, reader: Store, height: int, pause: Callable[[], None]) -> None:
         if _block_above(reader, height) is not None:

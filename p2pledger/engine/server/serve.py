@@ -52,6 +52,7 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.operator_services import Attendant
 from p2pledger.engine.server.pruning import Pruner, in_background
 from p2pledger.engine.server.readiness import Readiness
+from p2pledger.engine.server.repair_sources import Sources
 from p2pledger.engine.server.retention import RetainingArchive
 from p2pledger.engine.server.rules_file import watch_rules_file
 from p2pledger.engine.server.running import MakePeer, PeerFace, RunningServer, Stats
@@ -62,14 +63,19 @@ from p2pledger.engine.server.safety_stop import (
     require_not_ended,
     stop_in_force,
 )
+from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, with_snapshot
+from p2pledger.engine.server.startup_repair import repair_at_start
 from p2pledger.engine.server.stored_blocks import StoredBlocks
 from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us
 from p2pledger.engine.server.validator_queries import with_contacts
 from p2pledger.engine.signers.stopping import stop_signers
+from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.activation import ActivateRules
@@ -86,6 +92,7 @@ __all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
 
 _BEHIND_MS: Final = 1_000
 """How far the machine's clock may be behind the ledger before anybody is told."""
+_REPAIRABLE: Final = (DamagedStore.code, "missing_block", "missing_batch", "no_snapshot")
 _POLL_S: Final = 0.01
 _NOTE_VOTES_S: Final = 2.0
 
@@ -97,13 +104,15 @@ async def serve(
     make_peer: MakePeer | None = None,
     unix_time: Callable[[], float] | None = None,
     echo: LogLine | None = None,
+    awaits_peers: bool = False,
     task_status: trio.TaskStatus[RunningServer] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until ``RunningServer.stop``, which ``task_status`` hands out as soon as it listens.
 
     NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
     store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
-    ``application`` is by default the securities market.
+    ``application`` is by default the securities market. ``awaits_peers``: its peers will be written to its
+    configuration after it listens, so a start that needs a repair waits for them.
     """
     log = config.directory / LOG_FILE
     try:
@@ -115,10 +124,13 @@ async def serve(
         journal.listeners.append(echo)
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
-        async with opened_node(with_contacts(config), journal, clock, or_default(application), make_peer) as node:
+        opening = (with_contacts(config), journal, clock, or_default(application), make_peer)
+        async with opened_node(*opening, awaits_peers=awaits_peers) as node:
             # From here on the contacts change, and the attendant says whom to call.
             with closing(Poller()) as poller:
-                await replace(node, config=config).run(poller, task_status)
+                await replace(node, config=replace(config, listen_port=node.config.listen_port)).run(
+                    poller, task_status
+                )
     except BaseExceptionGroup as group:
         # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
         error = _only_reason(group)
@@ -158,6 +170,7 @@ class OpenNode:
     store: Store
     archive: RetainingArchive
     pruner: Pruner
+    scrubber: Scrubber
     peer: PeerFace
     snapshots: SnapshotWriter
     addresses: Addresses | None
@@ -172,7 +185,9 @@ class OpenNode:
         nursery: trio.Nursery
         attendant = None
         if isinstance(peer, Peer):
-            attendant = Attendant(peer, self.config, journal, self.store, now_ms=self.clock.unix_ms())
+            attendant = Attendant(
+                peer, self.config, journal, self.store, scrubber=self.scrubber, now_ms=self.clock.unix_ms()
+            )
 
         def saw(event: Event) -> None:
             if not ready.is_set():
@@ -275,6 +290,9 @@ class OpenNode:
                 votes = self._may_produce and self.store.may_vote
                 running = RunningServer(port, votes, peer, sessions, driver, ready, self.clock, self.shaper)
                 running.may_vote = self.store.may_vote and not self.config.read_only
+                if (sources := self.scrubber.sources) is not None:
+                    first = sources.addresses()
+                    sources.addresses = lambda: running.peer_addresses or first
                 if attendant is not None:
                     await attendant.start(nursery, running)
                 task_status.started(running)
@@ -293,6 +311,7 @@ class OpenNode:
     def start_storage_tasks(self, nursery: trio.Nursery) -> None:
         """Start the tasks that need no sockets."""
         nursery.start_soon(self._rebuild_turns_when_wanted)
+        nursery.start_soon(self.scrubber.run, self.journal)
         if self.store.knows_votes and not self.config.read_only:
             nursery.start_soon(self._note_votes)
         if self.config.keep_blocks and self.store.anchor_height:
@@ -329,6 +348,8 @@ class OpenNode:
 
     async def _prune(self) -> None:
         self.archive.close_snapshots()
+        if self.pruner.damaged_anchor:
+            await in_background(self.pruner.replace_anchor, self.store, self.journal)
         if self.config.keep_blocks:
             await in_background(self.pruner.prune, self.store, self.journal)
 
@@ -362,9 +383,35 @@ class OpenNode:
 
 @asynccontextmanager
 async def opened_node(
-    config: ServerConfig, journal: Journal, clock: Clock, application: Application[Any], make_peer: MakePeer | None
+    config: ServerConfig,
+    journal: Journal,
+    clock: Clock,
+    application: Application[Any],
+    make_peer: MakePeer | None,
+    *,
+    awaits_peers: bool = False,
 ) -> AsyncIterator[OpenNode]:
-    """The node of a directory, with everything that was final when it last ended."""
+    """The node of a directory, with everything that was final when it last ended. Damage is repaired on the way."""
+    opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers)
+    async with AsyncExitStack() as stack:
+        try:
+            node = await stack.enter_async_context(opening())
+        except DamagedStore as error:
+            if not is_structural(error) or not wanted_rebuild(config.directory):
+                raise
+            node = await stack.enter_async_context(opening())
+        yield node
+
+
+@asynccontextmanager
+async def _opened_node(
+    config: ServerConfig,
+    journal: Journal,
+    clock: Clock,
+    application: Application[Any],
+    make_peer: MakePeer | None,
+    awaits_peers: bool,
+) -> AsyncIterator[OpenNode]:
     require_no_stop(config.directory)
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
     if keypair.is_external and genesis.engine == "dpos":
@@ -380,7 +427,8 @@ async def opened_node(
     journal.write("info", "starting", (*who, ("core", core.description())))
     async with AsyncExitStack() as opened:
         opened.push_async_callback(stop_signers, [keypair])
-        store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal))
+        has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
+        store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal, has_peers))
         signer = None
         if keypair.is_external:
             from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.
@@ -400,11 +448,6 @@ async def opened_node(
                 await in_background(pruner.prune, store, journal)
             await in_background(store.allow_shrinking, store, journal)
         pruner.is_paced = True
-        if store.is_below_pruned_votes():
-            sentence = (
-                "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
-            )
-            journal.write("warning", "store_note", (("sentence", sentence),))
         addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
 
         def recover(recovery: Recovery) -> PeerFace:
@@ -427,14 +470,39 @@ async def opened_node(
                 discovery=None if addresses is None else addresses.discovery,
             )
 
-        # No name may keep the snapshot's state alive: it would stay in memory beside all later ones.
-        held = [await trio.to_thread.run_sync(lambda: with_snapshot(store, snapshots, recovery_of(store), journal))]
-        schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
-        peer = await trio.to_thread.run_sync(lambda: recover(held.pop()))
+        def replayed() -> tuple[PeerFace, Schedule]:
+            store.review_votes()
+            recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+            schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
+            return recover(recovery), schedule
+
+        while True:
+            try:
+                peer, schedule = await trio.to_thread.run_sync(replayed)
+                break
+            except NodeStopped as error:
+                if error.code not in _REPAIRABLE or is_structural(error):
+                    raise
+                cause = NodeStopped(error.what, where=error.where, why=error.why, hint=error.hint, code=error.code)
+            port = await repair_at_start(config, genesis, keypair, store, journal, cause, has_peers=has_peers)
+            config = replace(config, listen_port=port)
+        if store.is_below_pruned_votes():
+            sentence = (
+                "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
+            )
+            journal.write("warning", "store_note", (("sentence", sentence),))
         await trio.to_thread.run_sync(store.start_log)
         _go_on_from_ledger(clock, archive, peer.final_height, journal)
         writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
         writer.schedule = schedule
+
+        def replace_snapshot(height: int) -> None:
+            writer.is_wanted = True
+            if height == store.anchor_height:
+                pruner.damaged_anchor = height
+
+        scrubber = Scrubber(genesis, store, Sources(config, genesis, keypair, journal), replace_snapshot)
+        archive.report, pruner.report = scrubber.report_now, scrubber.report
         tracer = _tracer(config, keypair) if config.trace else None
         try:
             yield OpenNode(
@@ -448,6 +516,7 @@ async def opened_node(
                 store,
                 archive,
                 pruner,
+                scrubber,
                 peer,
                 writer,
                 addresses,
@@ -464,17 +533,18 @@ async def opened_node(
 
 @asynccontextmanager
 async def _opened_store(
-    config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal
+    config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal, has_peers: bool
 ) -> AsyncIterator[Store]:
     never_voted = config.directory / NEVER_VOTED_FILE
     store = await trio.to_thread.run_sync(
         partial(
-            Store.open,
+            open_salvaging,
             config.directory,
             network_id=genesis.network_id,
             node_key=keypair.public_key,
             name=config.name,
             fresh=never_voted.exists(),
+            has_peers=has_peers,
         )
     )
     try:
@@ -492,6 +562,11 @@ async def _opened_store(
             await trio.to_thread.run_sync(store.stop_log)
         if store.knows_votes and not config.read_only:
             require_newest_votes(config.directory, store.voted_view())
+    except BaseException as error:
+        for cause in leaves(error):
+            if is_structural(cause):
+                want_rebuild(config.directory, str(getattr(cause, "why", "")))
+        raise
     finally:
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(store.close)

@@ -20,6 +20,7 @@ from p2pledger import core
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server.anchor import highest_start
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer, paced
 from p2pledger.engine.server.running import PeerFace
@@ -77,6 +78,8 @@ class SnapshotWriter:
     journal: Journal
     is_writing: bool = False
     schedule: Schedule = field(default_factory=lambda: Schedule(since_s=time.process_time()))
+    is_wanted: bool = False
+    """A damaged snapshot is to be replaced. The limit on the cost of snapshots still holds."""
 
     @classmethod
     def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
@@ -86,6 +89,8 @@ class SnapshotWriter:
 
     def is_due(self, peer: PeerFace) -> bool:
         heights, schedule = peer.final_height - self.last_height, self.schedule
+        if self.is_wanted and not self.is_writing:
+            return peer.final_height > 0 and schedule.is_due(1, 0)
         if self.is_writing or not schedule.is_due(heights, self.every):
             return False
         if schedule.stretch == 1.0:  # The state may have become large, on all validators at the same height.
@@ -101,7 +106,7 @@ class SnapshotWriter:
         """``stored`` waits until ``chain.db`` has a height. No snapshot is written or removed during ``afterwards``."""
         if self.is_writing:
             return
-        self.is_writing = True
+        self.is_writing, self.is_wanted = True, False
         # The export takes the only reference: an old version keeps all rows that have been replaced since.
         height, held, block_id = peer.final_height, [peer.final_version], peer.status().final_block
         self.schedule.since_s = self.schedule.cpu_s()
@@ -137,7 +142,7 @@ def _size_bytes(version: core.Version) -> int:
 
 def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
     """The newest snapshot that is whole, on this chain, and what it says it is; damaged ones are passed over."""
-    at_most = recovery.final_height
+    at_most = min(recovery.final_height, highest_start(store))
     for _ in range(_IMPORTED_STATES):
         if at_most < 1:
             break
@@ -146,8 +151,7 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
             journal.write("warning", "snapshot_damaged", (("sentence", note),))
         if snapshot is None:
             break
-        stored = store.block_at(snapshot.height)
-        if stored is not None and stored.id == snapshot.block_id:
+        if store.final_id(snapshot.height) == snapshot.block_id:
             try:
                 state = import_chunks(snapshot.rows(), root=snapshot.state_root)
                 return replace(recovery, state=state, state_height=snapshot.height)
@@ -161,7 +165,7 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
         raise NodeStopped(
             f"no usable snapshot is left, and this node keeps blocks only from height {store.first_height} on",
             where=str(snapshots.directory),
-            hint="Put the snapshots back, or move chain.db away (never votes.db); under simplex set from_snapshot then",
+            hint="Put the snapshots back, or add a peer that has one",
             code="no_snapshot",
         )
     return recovery

@@ -197,6 +197,6 @@ class Exchange:
                 f"the state of this node differs from that of {', '.join(sorted(seat.name for seat in seats))}",
                 where=str(self._config.directory),
                 why="its files were changed, or its program or hardware is at fault",
-                hint="Delete chain.db and snapshots of this node and let it sync again from its peers",
+                hint="Move chain.db and snapshots away, and keep them until the node has synced again from its peers",
                 code="foreign_state_root",
             )

@@ -312,6 +312,10 @@ class Connection:
         value: bytes = row[1]
         return value
 
+    def has_meta(self, name: str) -> bool:
+        """Whether an entry exists, damaged or not."""
+        return self.row("SELECT 1 FROM meta WHERE name = ?", (name,)) is not None
+
     def set_meta(self, name: str, value: bytes) -> None:
         self.run(META.replace, META.seal(name, value))
 

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from io import BufferedIOBase, BytesIO
+from itertools import count
 from pathlib import Path
 from typing import IO, Final
 
@@ -83,6 +85,19 @@ def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = F
             written.unlink()
         raise
     sync_directory(path.parent)
+
+
+def set_aside(directory: Path, names: Iterable[str]) -> Path:
+    """Move those of these files that exist into a new folder ``damaged-N`` beside them, in order, and return it."""
+    folder = next(path for number in count(1) if not (path := directory / f"damaged-{number}").exists())
+    folder.mkdir(mode=0o700)
+    sync_directory(directory)
+    for name in names:
+        with suppress(FileNotFoundError):
+            (directory / name).rename(folder / name)
+            sync_directory(folder)
+            sync_directory(directory)
+    return folder
 
 
 def remove_durably(path: Path) -> None:

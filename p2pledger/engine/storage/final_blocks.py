@@ -5,10 +5,13 @@ Each read is a short transaction of its own, so it delays neither commits nor ch
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.database import CHAIN, Connection
-from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.pruning import number_in
 from p2pledger.engine.storage.record_log import untransferred
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, turn_name
@@ -55,8 +58,11 @@ class Finals:
 
     def block_id(self, height: int) -> bytes | None:
         """The identifier of the final block of a height."""
-        row = self._chain.row(FINALS.select + "WHERE height = ?", (height,))
-        return None if row is None else FINALS.open(row)[1]
+        with self._reporting(height):
+            newest, row = self.newest(), self._chain.row(FINALS.select + "WHERE height = ?", (height,))
+            if row is None and self.first() <= height <= newest:
+                raise StorageFailed(f"final block {height} is not in the block log")
+            return None if row is None else FINALS.open(row)[1]
 
     def height_of(self, block: bytes) -> int | None:
         """The height of a final block, by its identifier; None where no final block has it."""
@@ -71,24 +77,37 @@ class Finals:
     def certificate(self, kind: int, block: bytes) -> bytes | None:
         """The certificate of this kind (``VoteKind``) for a block; None where none is stored."""
         row = self._chain.row(CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block, int(kind)))
+        if row is not None and not CERTIFICATES.is_intact(row):
+            report_damage(self._directory, self.height_of(block) or 0)
         return None if row is None else CERTIFICATES.open(row)[4]
 
     def block(self, height: int) -> bytes:
         """The bytes of the final block of a height, which must be there."""
-        row = self._chain.row(BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)", (height,))
-        if row is None:
-            if 0 < height < self.first():
-                raise Pruned(f"block {height}", self.first())
-            raise StorageFailed(f"final block {height} is not in the block log")
-        data: bytes = BLOCKS.open(row)[4]
-        return data
+        with self._reporting(height):
+            row = self._chain.row(BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)", (height,))
+            if row is None:
+                if 0 < height < self.first():
+                    raise Pruned(f"block {height}", self.first())
+                raise StorageFailed(f"final block {height} is not in the block log")
+            data: bytes = BLOCKS.open(row)[4]
+            return data
 
     def batch(self, digest: bytes) -> bytes:
         """A signed batch of a final block."""
-        row = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
-        if row is None:
-            if self.anchor() and self._chain.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)):
-                raise Pruned(f"batch {digest.hex()}", self.first())
-            raise StorageFailed(f"batch {digest.hex()} of a final block is not in the block log")
-        data: bytes = BATCHES.open(row)[3]
-        return data
+        with self._reporting(digest):
+            row = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
+            if row is None:
+                if self.anchor() and self._chain.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)):
+                    raise Pruned(f"batch {digest.hex()}", self.first())
+                raise StorageFailed(f"batch {digest.hex()} of a final block is not in the block log")
+            data: bytes = BATCHES.open(row)[3]
+            return data
+
+    @contextmanager
+    def _reporting(self, item: int | bytes) -> Iterator[None]:
+        """Ask the node to repair a height or a batch that cannot be read."""
+        try:
+            yield
+        except (DamagedStore, StorageFailed):
+            report_damage(self._directory, item)
+            raise

@@ -163,7 +163,7 @@ class GroupWriter:
         chain = self._chain
         known = from_u64(chain.meta(PROVED_NAME) or b"") or 1
         epoch = known
-        while epoch < known + 8 * _PROVED_EVERY and chain.meta(turn_name(epoch + 1)) is not None:
+        while epoch < known + 8 * _PROVED_EVERY and chain.has_meta(turn_name(epoch + 1)):
             epoch += 1
         chain.set_meta(PROVED_NAME, to_u64(epoch))
 

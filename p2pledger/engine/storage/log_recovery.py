@@ -10,7 +10,7 @@ While a log is in use ``votes.db`` has format 3, which older programs refuse, an
     format 1 or 2, or new    any other                                      the log is a leftover
 
 ``chain.db`` gets its entries only if its own cursor names the log, so a new or an older one is left without a gap.
-Every step can be repeated, and the log is removed last.
+Every step can be repeated, and the log is removed last. A node that starts observes after a refusal (``salvage.py``).
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def inspect_log(directory: Path, votes: Connection) -> LogTail:
             f"{VOTES_FILE} is older than {LOG_FILE}",
             where=VOTES_FILE,
             why=f"it ends with entry {last}, and the log reaches entry {highest}",
-            hint=f"Put the newest {VOTES_FILE} back, or move it away: the node then runs as an observer",
+            hint=f"Put the newest {VOTES_FILE} back. Otherwise the node sets it aside and runs as an observer",
         )
     return LogTail(is_lost=True, note=f"{LOG_FILE} is older than {VOTES_FILE}") if is_needed else LogTail()
 

@@ -15,8 +15,9 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
-from p2pledger.engine.storage.tables import BATCHES, BLOCKS, from_u64, repeated_name, to_u64
+from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CHAIN_FILE, damage, from_u64, repeated_name, to_u64
 from p2pledger.engine.storage.verify import block_of
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
 
@@ -27,6 +28,7 @@ _SLICE_BYTES: Final = 2 * 1_048_576
 """A slice ends with the block that reaches this: votes wait for the disk meanwhile."""
 _SLICE_PAGES: Final = 2_048
 _INCREMENTAL: Final = 2
+_AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
 
 
 def number_in(file: Connection, name: str) -> int:
@@ -42,21 +44,25 @@ def set_anchor(chain: Connection, height: int) -> None:
 
 
 def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int]:
-    """Delete one slice of the oldest blocks with all that belongs to them. Height and view of the oldest that stays."""
-    sql = BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)"
+    """Delete one slice of the oldest blocks with all that belongs to them. Height and view of the oldest that stays.
+
+    A damaged block goes too, but its batches are unknown and stay. DamagedStore if ``below_height`` is damaged.
+    """
     chain.rows("PRAGMA secure_delete = OFF")  # Some builds overwrite each freed page, which doubles the writes.
     with chain.transaction():
         set_anchor(chain, anchor_height)
-        block = block_of(chain.rows(sql, (number_in(chain, "base"),))[0])
-        end, size_bytes = min(below_height, block.height + _SLICE_BLOCKS), 0
-        while block.height < end and size_bytes < _SLICE_BYTES:
-            for digest in block.digests:
-                if chain.meta(repeated_name(digest)) is None:
+        height = number_in(chain, "base")
+        end, size_bytes = min(below_height, height + _SLICE_BLOCKS), 0
+        while (block := _final_block(chain, height)) is None or (height < end and size_bytes < _SLICE_BYTES):
+            if height >= below_height:
+                raise damage(CHAIN_FILE, BLOCKS.name, f"block {height} is damaged", "it is to be the oldest one")
+            for digest in () if block is None else block.digests:
+                if not chain.has_meta(repeated_name(digest)):
                     size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
                     chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
                     chain.delete(BATCHES, [digest])
-            chain.delete(BLOCKS, [block.id])
-            block = block_of(chain.rows(sql, (block.height + 1,))[0])
+            chain.run(f"DELETE FROM blocks {_AT_HEIGHT}", (height,))
+            height += 1
         header = block.header
         chain.run("DELETE FROM finals WHERE height < ?", (header.height,))
         chain.run("DELETE FROM receipts WHERE height < ?", (header.height,))
@@ -65,6 +71,12 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
         chain.set_meta("base", to_u64(header.height) + header.parent)
         _shrink(chain)
     return header.height, header.view
+
+
+def _final_block(chain: Connection, height: int) -> Block | None:
+    """None if it is damaged or missing."""
+    row = chain.row(BLOCKS.select + _AT_HEIGHT, (height,))
+    return block_of(row) if row is not None and BLOCKS.is_intact(row) else None
 
 
 def delete_votes(votes: Connection, below_view: int) -> None:

@@ -34,7 +34,7 @@ from zlib import crc32
 from p2pledger.engine.storage.database import Connection, translated
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import sync_directory
-from p2pledger.engine.storage.tables import LOG_FILE
+from p2pledger.engine.storage.tables import LOG_FILE, VOTES_HINT
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
@@ -118,11 +118,7 @@ def encode_records(records: Sequence[Record]) -> bytes:
 
 
 def log_damage(why: str) -> DamagedStore:
-    hint = (
-        f"Move {LOG_FILE} away: the node then runs as an observer, because it cannot know what it voted, "
-        "until the validators give it a new key"
-    )
-    return DamagedStore(f"{LOG_FILE} is damaged", where=LOG_FILE, why=why, hint=hint)
+    return DamagedStore(f"{LOG_FILE} is damaged", where=LOG_FILE, why=why, hint=VOTES_HINT)
 
 
 def _sealed(header: bytes) -> bytes:

@@ -44,6 +44,7 @@ _SYNC_BYTES: Final = 2 * 1024 * 1024
 """A file is synced in pieces of this size: a vote's sync would wait behind one large write-back."""
 _SUFFIX: Final = ".snapshot"
 _UNFINISHED: Final = ".unfinished"
+_DAMAGED: Final = ".damaged"
 
 
 def _checksum(data: bytes) -> bytes:
@@ -55,7 +56,7 @@ def _damaged(path: Path, why: str) -> DamagedStore:
         f"snapshot {path.name} is damaged",
         where=str(path),
         why=why,
-        hint="Delete it: the node then replays from an older one",
+        hint="A running node replaces it",
     )
 
 
@@ -151,6 +152,11 @@ class Snapshots:
             if not self.anchor_height or old != self.path_of(self.anchor_height):
                 old.unlink()
 
+    def set_aside(self, height: int) -> None:
+        """Keep a damaged snapshot from being read or counted. It is deleted once another one has been written."""
+        with suppress(OSError):
+            self.path_of(height).rename(self.path_of(height).with_suffix(_DAMAGED))
+
     def paths(self) -> list[Path]:
         """The files, newest first, whole or not."""
         return sorted(self.directory.glob(f"*{_SUFFIX}"), reverse=True)
@@ -189,6 +195,8 @@ class Snapshots:
                     unfinished.unlink(missing_ok=True)
                 raise
             self.remove_old()
+            for damaged in self.directory.glob(f"*{_DAMAGED}"):
+                damaged.unlink()
         except OSError as error:
             raise SnapshotFailed(
                 f"the snapshot of height {height} cannot be written",

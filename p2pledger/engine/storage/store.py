@@ -7,8 +7,8 @@ A group that was cut short by a crash was not acknowledged, and nothing was sent
 error of the disk nothing is written any more: whether that write survives is unknown, so the node must stop.
 A running node calls ``append``, which promises the same with one sync of the record log (``writer.py``).
 
-Why two files. Peers give back blocks, batches and certificates; nobody gives back a vote. ``chain.db`` can be deleted
-and synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key again, and
+Why two files. Peers give back blocks, batches and certificates; nobody gives back a vote. ``chain.db`` can be repaired
+or synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key again, and
 the new vote log remembers that:
 
     votes.db    chain.db    opened as                  may vote
@@ -22,6 +22,7 @@ the new vote log remembers that:
 What is checked at start does not grow with the chain: the record log, the tails of both write-ahead logs, the pages of
 files that are small, the newest votes, the newest final blocks with everything that belongs to them, and the links
 between some thousand more. The rest is checked row by row when it is read, and all of it by ``verify_directory``.
+A node that can repair blocks leaves the final ones to its replay and its scrub.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ from __future__ import annotations
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from copy import copy as shallow_copy
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Final
 
-from p2pledger.engine.storage import pruning
+from p2pledger.engine.storage import damaged_rows, pruning
 from p2pledger.engine.storage.database import (
     CHAIN,
     VOTES_LOG,
@@ -48,7 +49,7 @@ from p2pledger.engine.storage.database import (
     translated,
 )
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.files import sync_directory
+from p2pledger.engine.storage.files import remove_durably, sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
 from p2pledger.engine.storage.record_log import untransferred
@@ -59,6 +60,7 @@ from p2pledger.engine.storage.tables import (
     CHAIN_FILE,
     FINALS,
     LOG_FILE,
+    META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
     PROVED_NAME,
@@ -66,6 +68,7 @@ from p2pledger.engine.storage.tables import (
     VOTES,
     VOTES_FILE,
     Column,
+    Table,
     damage,
     from_u64,
     to_u64,
@@ -73,6 +76,7 @@ from p2pledger.engine.storage.tables import (
 )
 from p2pledger.engine.storage.verify import Finding, block_of, findings_of
 from p2pledger.engine.storage.writer import Writer
+from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import (
     SEAL_KIND,
     BatchRecord,
@@ -186,15 +190,21 @@ class Store:
         self.anchor_height = pruning.number_in(chain, "anchor")
         """The snapshot that stands for the blocks below it; 0 in an archive."""
         self.joined_height = pruning.number_in(chain, "joined")
-        self.may_vote = may_vote and not self.is_below_pruned_votes()
+        self.is_rebuilt = False
+        """Whether ``chain.db`` was rebuilt at this start, so that it may have holes anywhere."""
+        self.may_vote = False
+        with suppress(DamagedStore):  # The newest block has to be repaired first.
+            self.review_votes()
 
     @classmethod
-    def open(cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool) -> Store:
+    def open(
+        cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool, repairs: bool = False
+    ) -> Store:
         """Open the store of a node, or make it.
 
         ``network_id`` (8 bytes) and ``node_key`` (32 bytes) bind the directory; ``name`` is shown to others who want
-        it. ``fresh`` declares that this key has never voted anywhere. DirectoryInUse, WrongStore, UnknownFormat,
-        DamagedStore or StorageFailed.
+        it. ``fresh`` declares that this key has never voted anywhere. With ``repairs`` the caller repairs damaged
+        blocks. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or StorageFailed.
         """
         with translated(str(directory)):
             directory.mkdir(parents=True, exist_ok=True)
@@ -208,6 +218,11 @@ class Store:
                     notes.append(note)
                 drop_stray_log(directory, kind)
             has_votes, has_chain = is_present(directory, VOTES_LOG), is_present(directory, CHAIN)
+            if has_chain and repairs and (why := damaged_rows.wanted_rebuild(directory)):
+                raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", why)
+            if not has_chain:
+                with translated(CHAIN_FILE):
+                    remove_durably(directory / damaged_rows.REBUILD_FILE)
             # What is there must be ours before anything is written beside it.
             for kind, is_there in ((VOTES_LOG, has_votes), (CHAIN, has_chain)):
                 if is_there:
@@ -244,7 +259,10 @@ class Store:
             connections.append(reader)
             store = cls(lock, chain, reader, votes, directory, tuple(notes), may_vote)
             store._check_votes_are_intact()
-            store._check_finals()
+            if repairs:
+                store._check_ends()
+            else:
+                store._check_finals()
         except BaseException:
             for connection in reversed(connections):
                 connection.close()
@@ -310,6 +328,7 @@ class Store:
 
     def _check_votes_are_intact(self) -> None:
         """The newest votes have their checksums, and the index by which ``load`` finds votes has all of them."""
+        self.voted_view()
         [(last,)] = self._votes.rows("SELECT coalesce(max(rowid), 0) FROM votes")
         after = last - _NEWEST_VOTES
         for rows in self._votes.walk(VOTES, 4096, after):
@@ -321,6 +340,14 @@ class Store:
             (after,),
         ):
             raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
+
+    def _check_ends(self) -> None:
+        """The heights of the oldest and the newest final block are known, and so is the identifier of the newest."""
+        newest = self._chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
+        if (newest is None) != (self._chain.meta("base") is None):
+            raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", "its first height is lost")
+        if newest is not None:
+            FINALS.open(newest)
 
     def _check_finals(self) -> None:
         """One final block per height, no gap, each the child of the one below, and the newest ones whole."""
@@ -430,7 +457,17 @@ class Store:
             pruning.set_anchor(self._chain, height)
             self._chain.set_meta("joined", to_u64(height))
         self.first_height = self.anchor_height = self.joined_height = height
+        self.review_votes()
+
+    def review_votes(self) -> None:
+        """Set ``may_vote`` for the newest final block. Only before the node runs."""
         self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
+
+    def move_anchor(self, height: int) -> None:
+        """Let a newer snapshot, which the caller has proved, stand for the pruned blocks."""
+        with self._writer.changing(), self._chain.transaction():
+            pruning.set_anchor(self._chain, height)
+        self.anchor_height = height
 
     def prune(self, below_height: int, anchor_height: int) -> None:
         """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
@@ -450,7 +487,11 @@ class Store:
     def is_below_pruned_votes(self) -> bool:
         """Whether ``chain.db`` was set back to views in which this node no longer knows what it voted."""
         floor = pruning.number_in(self._votes, "floor")
-        return bool(floor) and self.load(counts_votes=False).view < floor
+        return bool(floor) and self._final_view() < floor
+
+    def _final_view(self) -> int:
+        data = self.final_block(self.final_height)
+        return 0 if data is None else Block.decode(data).header.view
 
     def is_pruned(self, digest: bytes) -> bool:
         """Whether a block that was deleted here has ordered this batch."""
@@ -469,9 +510,69 @@ class Store:
     def proved_epoch(self) -> int:
         """The last epoch up to which no validator-set proof is missing."""
         with self._reader.lock:
-            while self._reader.row("SELECT 1 FROM meta WHERE name = ?", (turn_name(self._proved_epoch + 1),)):
+            while self._reader.has_meta(turn_name(self._proved_epoch + 1)):
                 self._proved_epoch += 1
             return self._proved_epoch
+
+    # Repairing
+
+    def replace(self, record: Record, height: int = 0) -> None:
+        """Write a verified record over its damaged or missing row, unless its block's ``height`` has been pruned.
+
+        A batch without a height replaces only a row that exists.
+        """
+        with self._writer.changing(), self._chain.transaction():
+            if 0 < height < self.first_height:
+                return
+            if isinstance(record, BatchRecord):
+                if not height and not self._chain.row("SELECT 1 FROM batches WHERE digest = ?", (record.digest,)):
+                    return
+                if self._writer.rows.digests is not None:
+                    self._writer.rows.digests.add(record.digest)
+            damaged_rows.replace_row(self._chain, record)
+
+    def drop_finalisation(self, block_id: bytes) -> None:
+        """Delete a damaged finalisation of which there is no good copy."""
+        with self._writer.changing(), self._chain.transaction():
+            damaged_rows.drop_finalisation(self._chain, block_id)
+
+    def drop_damaged_tail(self) -> int:
+        """Delete the damaged rows that ``load`` would read, and return their number. Only before the node runs."""
+        view = self._final_view()
+        with self._writer.changing(), self._chain.transaction():
+            self._writer.rows.forget_all()
+            return damaged_rows.drop_damaged_tail(self._chain, view)
+
+    def check_rows(self, table: Table, after: int) -> tuple[int | None, list[int]]:
+        """Check some rows of an indexed table, and delete the damaged certificates that prove no final block.
+
+        Return the rowid to go on from (None at the end), and the epochs of damaged validator-set proofs. DamagedStore
+        if the file has to be rebuilt.
+        """
+        last, rows = damaged_rows.check_rows(self._reader, table, after)
+        epochs = []
+        for number, *row in rows:
+            if table is META and (digits := str(row[0]).removeprefix("turn ")).isdecimal():
+                epochs.append(int(digits))
+            elif table is not CERTIFICATES:
+                raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{table.row_name(row)} has changed")
+            elif row[0] != VoteKind.FINALISE or self.height_of(row[3]) is None:
+                with self._writer.changing(), self._chain.transaction():
+                    self._chain.run("DELETE FROM certificates WHERE rowid = ? AND checksum = ?", (number, row[-1]))
+        return last, epochs
+
+    def final_id(self, height: int) -> bytes | None:
+        """The identifier of a final block, from its own entry or its child's; None if both are damaged or missing."""
+        for row in self._reader.rows(FINALS.select + "WHERE height IN (?, ?) ORDER BY height", (height, height + 1)):
+            if FINALS.is_intact(row):
+                block_id: bytes = row[1] if row[0] == height else row[2]
+                return block_id
+        return None
+
+    def height_of(self, block_id: bytes) -> int | None:
+        """The height of a final block."""
+        row = self._reader.row("SELECT height FROM finals WHERE block = ?", (block_id,))
+        return None if row is None else int(row[0])
 
     # Reading
 
@@ -593,6 +694,17 @@ class Store:
     def block_at(self, height: int) -> StoredBlock | None:
         """The final block of a height."""
         return next(self.blocks(height, height), None)
+
+    def final_block(self, height: int) -> bytes | None:
+        """The bytes of the final block of a height. Damage to its certificate does not matter here."""
+        with self._one_moment() as chain:
+            row = chain.row(FINALS.select + "WHERE height = ?", (height,))
+            return None if row is None else _block(self._block_row(chain, FINALS.open(row)[1])).data
+
+    def block_data(self, block_id: bytes) -> bytes | None:
+        """The same for a block, final or not, by its id."""
+        row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
+        return None if row is None else _block(row).data
 
     def block(self, block_id: bytes) -> StoredBlock | None:
         """A block, final or not, by its id."""

@@ -1,7 +1,7 @@
 """The tables of the two files, and the checksum that every row carries.
 
 ``chain.db`` holds what peers can give again; ``votes.db`` holds what nobody else knows. Two files, so that a damaged
-block log can be thrown away while the promises survive.
+block log can be rebuilt while the promises survive.
 
     chain.db    batches, blocks, certificates, finals, receipts     and two small sets of what is still open:
                 open_batches (held, in no final block), open_blocks (stored, not final)
@@ -56,6 +56,10 @@ _TYPES: Final = frozenset((int, str, bytes))
 CHAIN_FILE: Final = "chain.db"
 LOG_FILE: Final = "votes.db-records"
 """The record log. It holds the newest votes, so it is named to be copied and moved with ``votes.db*``."""
+VOTES_HINT: Final = (
+    "At its next start the node sets the vote log aside and runs as an observer, because it cannot know what it "
+    "voted, until the validators give it a new key"
+)
 PROVED_NAME: Final = "proved"
 """The entry of ``meta`` with an epoch up to which no validator-set proof is missing, so that a start need not look for
 each.
@@ -111,15 +115,9 @@ def row_name(key: Sequence[Column]) -> str:
 def damage(file: str, table: str, what: str, why: str) -> DamagedStore:
     """The error for committed data that are not what was written, with the way out for this file."""
     if file == VOTES_FILE:
-        hint = (
-            "Move votes.db away: the node then runs as an observer, because it cannot know what it voted, "
-            "until the validators give it a new key"
-        )
+        hint = VOTES_HINT
     else:
-        hint = (
-            "The votes are intact: delete chain.db, chain.db-wal and chain.db-shm, "
-            "and the node syncs again from its peers"
-        )
+        hint = "A running node repairs it from its peers. Keep the file: it may hold the last copy of other blocks"
     where = f"{file}, table {table}" if table else file
     return DamagedStore(what, where=where, why=why, hint=hint)
 

@@ -16,14 +16,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.storage.damaged_rows import want_rebuild
 from p2pledger.engine.storage.database import LOGGING_FORMAT, Connection, translated
 from p2pledger.engine.storage.digest_filter import DigestFilter
-from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, contradiction, without_superseded, write_votes
 from p2pledger.engine.storage.pruning import mark_complete
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
-from p2pledger.engine.storage.tables import LOG_FILE, from_u64
+from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, from_u64
 from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord, VoteRecord
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -234,6 +235,8 @@ class Writer:
             except BaseException as error:
                 if isinstance(error, P2PLedgerError):
                     self._failure = error
+                if isinstance(error, DamagedStore) and error.where.startswith(CHAIN_FILE):
+                    want_rebuild(self._directory, f"{error.what}: {error.why}")
                 self._chain.undo()
                 self._votes.undo()
                 self.rows.forget_all()

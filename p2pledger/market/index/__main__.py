@@ -12,7 +12,10 @@ from __future__ import annotations
 import gc
 import json
 import os
+import shutil
 import sys
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -26,13 +29,13 @@ from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
 from p2pledger.engine.network.handshake import LocalEnd
 from p2pledger.engine.network.transport import Sessions
-from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.pruning import prune_step, waiting_for
 from p2pledger.market.index.service import Service
-from p2pledger.market.index.store import INDEX_FILE, Index, remove_index
+from p2pledger.market.index.store import INDEX_FILE, Index, set_index_aside
 from p2pledger.primitives.errors import P2PLedgerError, leaves
 
 __all__ = ["main"]
@@ -48,6 +51,7 @@ _MANY_BLOCKS: Final = 64
 """Blocks behind the node from which on it does not rest."""
 _HOLD_NOTE_S: Final = 600.0
 """How often it says that pruning waits for a hold."""
+_MAX_NOTED: Final = 64
 _NICENESS: Final = 10
 """Where processors are scarce, trades come first."""
 
@@ -90,6 +94,32 @@ class _Pace:
                 await self._woken.wait()
 
 
+def _is_index_damage(error: BaseException) -> bool:
+    return isinstance(error, DamagedStore) and error.where.endswith(INDEX_FILE)
+
+
+def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStore | StorageFailed) -> None:
+    """A query has failed. A damaged index stays in service unless the node has every block to rebuild it from."""
+    if _is_index_damage(error):
+        from p2pledger.engine.server.scrubbing import Progress  # Seldom needed, and slow to import.
+
+        if not finals.anchor() and not Progress.load(directory).findings:
+            raise error
+    if error.what not in noted and len(noted) < _MAX_NOTED:
+        noted.add(error.what)
+        kept = ". It is kept, because this node lacks blocks to rebuild it from" * _is_index_damage(error)
+        _tell(note=f"A query has failed: {error}{kept}")
+
+
+def _drop_replaced(folders: list[Path], follower: Follower) -> None:
+    """Delete the old indexes that an archive's present one has overtaken: it has a block from after their end."""
+    for folder in list(folders):
+        with suppress(OSError):
+            if 1_000 * folder.stat().st_mtime < follower.time_ms and not follower.behind:
+                folders.remove(folder)
+                shutil.rmtree(folder)
+
+
 async def _run(directory: Path) -> None:
     async with trio.open_nursery() as nursery:
         pace = _Pace()
@@ -118,6 +148,7 @@ async def _run(directory: Path) -> None:
             sessions.end,
             serves_parties=config.serves_parties,
             on_wait=pace.wake,
+            on_failure=partial(_failed, directory, finals, set()),
         )
         port = await sessions.listen(config.listen_host, config.index_port)
         await nursery.start(sessions.run)
@@ -125,7 +156,10 @@ async def _run(directory: Path) -> None:
         check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
         if is_migrating := index.explained_height is not None:
             _tell(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
+        replaced = [] if finals.anchor() else sorted((directory / INDEX_FOLDER).glob("damaged-*"))
         while True:
+            if replaced and not finals.anchor():
+                _drop_replaced(replaced, follower)
             if config.index_keep_days and trio.current_time() >= check_hold_s:
                 check_hold_s = trio.current_time() + _HOLD_NOTE_S
                 if hold := waiting_for(index, directory, config.index_keep_days):
@@ -156,8 +190,8 @@ def main() -> int:
     except* P2PLedgerError as group:
         error = leaves(group)[0]
         _tell(error=str(error), code=getattr(error, "code", ""))
-        if isinstance(error, DamagedStore) and error.where.endswith(INDEX_FILE):
-            remove_index(directory / INDEX_FOLDER)  # The next start makes it anew.
+        if _is_index_damage(error):
+            _tell(note=f"The index is rebuilt. The old one is kept in {set_index_aside(directory / INDEX_FOLDER).name}")
     return 1
 
 

@@ -4,7 +4,7 @@ The state after the newest block of the index is in memory. When the process sta
 snapshot that is not younger, or the genesis, and the blocks after it. Mostly that is a snapshot of the node. An index
 that is far behind finds only younger ones there, so it keeps one of its own in ``index/`` until it has come nearer.
 
-An index that is not of this chain, since the node was set back or synced anew, is thrown away and made again from the
+An index that is not of this chain, since the node was set back or synced anew, is set aside and made again from the
 first block on. Beside a pruned store it begins with the snapshot that the store stands on.
 """
 
@@ -74,6 +74,11 @@ class Follower:
     def version(self) -> core.Version:
         """The state after the newest block that was executed."""
         return self.newest[1]
+
+    @property
+    def time_ms(self) -> int:
+        """The time of the newest block that was executed."""
+        return self._block.header.time_ms
 
     @property
     def behind(self) -> int:

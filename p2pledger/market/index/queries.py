@@ -82,5 +82,5 @@ def told(path: Path) -> Iterator[None]:
             "the index cannot be read or written",
             where=str(path),
             why=getattr(error, "strerror", None) or str(error),
-            hint="Check the disk and its free space. The index can be deleted; the node rebuilds it",
+            hint="Check the disk and its free space",
         ) from error

@@ -25,6 +25,7 @@ from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
 from p2pledger.engine.network.queries import or_failed
+from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.market.history.execution_streams import account_stream
 from p2pledger.market.index.executions import stream_page
@@ -92,7 +93,8 @@ class _State:
 class Service:
     """``send`` and ``hang_up`` reach a session; ``deliver`` is told what happens on it. Answers run in ``nursery``.
 
-    ``on_wait`` is called when a reader begins to wait for new blocks.
+    ``on_wait`` is called when a reader begins to wait for new blocks. ``on_failure`` is told when a file cannot be read
+    for a query, and may raise to end the service.
     """
 
     def __init__(
@@ -108,8 +110,9 @@ class Service:
         *,
         serves_parties: bool = False,
         on_wait: Callable[[], None] = lambda: None,
+        on_failure: Callable[[DamagedStore | StorageFailed], None] = lambda error: None,
     ) -> None:
-        self._on_wait = on_wait
+        self._on_wait, self._on_failure = on_wait, on_failure
         self._own_key = own_key
         self._finals = finals
         self._index = index
@@ -191,6 +194,9 @@ class Service:
             answer = Answer(query.request, "not_entitled", (str(refusal),))
         except PeerFault as fault:
             answer = Answer(query.request, "bad_arguments", (str(fault),))
+        except (DamagedStore, StorageFailed) as error:
+            self._on_failure(error)
+            answer = Answer(query.request, error.code, (f"{error.what} on this node: ask another one",))
         if session in self._clients:
             self._open[session] -= 1
             self._send(session, answer.encode())

@@ -10,7 +10,7 @@ Rows and events are packed records in the tables of ``runs.py``. A migrated file
 
 All of it follows from the block log, so writes do not wait for the disk: after a power cut the file is what it was at
 an earlier height. A file that is damaged (DamagedStore, ``clear``), of an unknown format or of another network is
-deleted and rebuilt.
+rebuilt. The old one moves to a folder ``damaged-N``, since the blocks that it was made from may be pruned or lost.
 
 **Places** are spread evenly, so a row for each would cost a page for each. Every 4,096 of
 them become a run of 256 lists, by their first 8 bits. 16 runs are merged into one of 4,096 lists, by 12 bits, and 16 of
@@ -33,6 +33,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.market.history.packed import JOURNAL, RECENT, ROOTS, SUBTREES, Packed, packed_of
 from p2pledger.market.index import run_writer, upgrade
@@ -92,7 +93,7 @@ CREATE TABLE places (
 
 
 class Index(IndexReader):
-    """The file, open for writing. ``notes`` say why an earlier one was thrown away."""
+    """The file, open for writing. ``notes`` say why an earlier one was set aside."""
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
         """DirectoryInUse while another process has the folder; StorageFailed where it cannot be written."""
@@ -103,8 +104,7 @@ class Index(IndexReader):
         self._lock = DirectoryLock(folder, "the index of a node")
         try:
             if why := unfit(path, network_id):
-                self.notes.append(f"{path} is rebuilt: {why}")
-                remove_index(folder)
+                self.notes.append(f"{path} is rebuilt: {why}. The old one is kept in {set_index_aside(folder).name}")
             self._open_to_write(path, network_id)
             super().__init__(folder, network_id)
         except BaseException:
@@ -117,11 +117,11 @@ class Index(IndexReader):
         self._lock.release()
 
     def clear(self) -> None:
-        """Delete the index and start an empty one."""
+        """Set the index aside and start an empty one."""
         with self._reading:
             self._reader.close()
             self._writer.close()
-            remove_index(self.path.parent)
+            self.notes.append(f"The old index is kept in {set_index_aside(self.path.parent).name}")
             self._open_to_write(self.path, self._network_id)
             self._open_to_read()
 
@@ -331,6 +331,12 @@ def _places_of(ids: bytes, height: int) -> bytes:
         positions.byteswap()
     places[::2], places[1::2] = array("Q", ids)[::4], positions
     return places.tobytes()
+
+
+def set_index_aside(folder: Path) -> Path:
+    """Move an index that nobody has open into a new folder, and return that."""
+    with told(folder):
+        return set_aside(folder, [f"{INDEX_FILE}{suffix}" for suffix in ("", "-wal", "-shm")])
 
 
 def remove_index(folder: Path) -> None:

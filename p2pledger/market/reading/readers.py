@@ -306,6 +306,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "party": Tells.PUBLIC,
         "block": Tells.PUBLIC,  # a header and hashes; its receipts go to those who may read everything
         "batch": Tells.ALL,
+        "block_parts": Tells.ALL,
         "transactions": Tells.OWN,  # and whatever one can name
         "lookup": Tells.NAMED,
         "simulate": Tells.NAMED,  # with signatures that hold

@@ -11,11 +11,11 @@ import trio
 
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
-from p2pledger.engine.directory.config import LOG_FILE, SNAPSHOTS_FOLDER, load_config
+from p2pledger.engine.directory.config import INDEX_FOLDER, LOG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, Health
 from p2pledger.engine.server.journal import last_sentence, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
-from p2pledger.engine.server.scrubbing import REPAIR_HINT, Progress
+from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
 from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
 from p2pledger.engine.storage.holds import Hold, holds_in
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -25,7 +25,10 @@ from p2pledger.primitives.text.display import visible
 
 _FAILING: Final = (NO_ANSWER, "connecting", "stalled")
 _MAX_SHOWN: Final = 4
+_KEPT: Final = ("damaged-*", f"{INDEX_FOLDER}/damaged-*")
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
+_REPAIRS_ADVICE: Final = f"check the disk; to reset the count, delete {SCRUB_FILE} while the node is stopped"
+_KEPT_ADVICE: Final = "they may hold the last copy of something: docs/operating/storage.md says when they can go"
 _STATES_ADVICE: Final = "docs/operating/monitoring.md explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
@@ -44,9 +47,13 @@ def node_checks(directory: Path | None) -> list[dict[str, Any]]:
     progress = {folder.name: Progress.load(folder) for folder in folders}
     if damage := [f"{name}: {one}" for name, scrubbed in progress.items() for one in scrubbed.findings]:
         checks.append(_check("damage", False, _joined(damage), REPAIR_HINT))
+    elif repairs := [f"{name} has repaired {one.repaired:,}" for name, one in progress.items() if one.repaired]:
+        checks.append(_check("damage", True, f"none left; {_joined(repairs)}", _REPAIRS_ADVICE, warning=True))
     elif passed_s := min(scrubbed.passed_s for scrubbed in progress.values()):
         hours = max(0.0, time.time() - passed_s) / 3_600
         checks.append(_check("damage", True, f"none; the last full check ended {hours:,.1f} hours ago"))
+    if kept := [str(path) for folder in folders for pattern in _KEPT for path in sorted(folder.glob(pattern))]:
+        checks.append(_check("damaged files", True, f"kept in {_joined(kept, ', ')}", _KEPT_ADVICE, warning=True))
     if failures := [f"{folder.name}: {why}" for folder in folders if (why := _snapshot_failure(folder))]:
         checks.append(_check("snapshots", True, _joined(failures), _SNAPSHOT_ADVICE, warning=True))
     if idle := [hold for folder in folders for hold in _idle_holds(folder)]:

@@ -136,7 +136,7 @@ def test_only_the_first_read_waits_and_the_network_falls_silent_after_the_last()
 def test_every_query_about_the_present_is_marked_and_only_the_first_waits():
     assert set(KINDS) - OF_THE_PRESENT == {
         *("status", "head", "forks", "storage", "index"),  # about the node
-        *("block", "batch", "transactions", "turns", "snapshot"),  # about the past
+        *("block", "block_parts", "batch", "transactions", "turns", "snapshot"),  # about the past
     }
     network = with_new_client(founded())
     split(network, 0)

@@ -79,7 +79,7 @@ def test_damage_to_a_new_block_is_refused_at_start_with_the_way_out(tmp_path: Pa
         open_store(tmp_path)
     assert chain.blocks[37].id.hex() in caught.value.what
     assert caught.value.where == "chain.db, table blocks"
-    assert "The votes are intact: delete chain.db" in caught.value.hint
+    assert "repairs it from its peers. Keep the file" in caught.value.hint
     for file in ("chain.db", "chain.db-wal", "chain.db-shm"):
         (tmp_path / file).unlink(missing_ok=True)
     with open_store(tmp_path) as store:

@@ -1,0 +1,389 @@
+"""Repairs a store from its peers. Nothing that a peer sends is stored before it is verified against the own chain:
+
+    part                    verified by
+    block                   its identifier, which the entry of its height and that of its child both hold
+    batch                   its digest in the block, and its maker's signature
+    receipts, snapshot      their roots in the header above
+    finalisation            the validators of its epoch
+    validator-set proof     the validators of the epoch before
+
+The functions here are synchronous, and read no clock. They use only queries that earlier releases answer too, except
+``block_parts``, which is asked of a peer that has called its own copy damaged.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final, Protocol, TypeAlias, TypeVar
+
+from p2pledger import core
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.snapshot import verified_chunks
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.node.batches import signed_columns
+from p2pledger.engine.rpc.queries import reply_of
+from p2pledger.engine.server.anchor import check_receipts, highest_start, scanned
+from p2pledger.engine.storage.damaged_rows import is_structural
+from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.records import (
+    BatchRecord,
+    BlockRecord,
+    CertificateRecord,
+    FinalRecord,
+    ReceiptsRecord,
+    Record,
+    TurnRecord,
+)
+from p2pledger.primitives.chain.votes import Certificate, VoteKind
+from p2pledger.primitives.codec import Value
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.hashing import SEAL_TAG
+from p2pledger.primitives.keys import verify
+from p2pledger.primitives.responses.queries import BatchAnswer, BlockAnswer
+from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
+
+_T = TypeVar("_T")
+_Ask: TypeAlias = Callable[..., tuple[Value, ...]]
+_MAX_UNPROVED: Final = 1_024
+"""Blocks of a peer among which a finalisation is looked for."""
+_MAX_CAUSES: Final = 8
+_ALL_SNAPSHOTS: Final = 2**31
+
+
+class Peers(Protocol):
+    """The nodes that may have a good copy."""
+
+    def names(self) -> list[str]:
+        """Return them in the order of asking."""
+        ...
+
+    def ask(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
+        """Return the result of a query. Raises P2PLedgerError if none comes in time."""
+        ...
+
+    def lied(self, name: str, fault: PeerFault) -> None:
+        """A peer's answer has failed its verification."""
+        ...
+
+
+class NoGoodCopy(P2PLedgerError):
+    """No peer has supplied something. ``why`` has the answer of each."""
+
+    code = "no_good_copy"
+
+
+def _intact(read: Callable[[], _T]) -> _T | None:
+    """None if the rows are damaged, or disagree with the chain. Damaged pages raise: no row can be written there."""
+    try:
+        return read()
+    except (DamagedStore, PeerFault) as error:
+        if is_structural(error):
+            raise
+        return None
+
+
+def _block_answer(ask: _Ask, height: int) -> BlockAnswer:
+    """Parts that the peer lacks are empty."""
+    try:
+        return reply_of(BlockAnswer, "block", ask("block", height))
+    except P2PLedgerError as error:
+        if error.code != DamagedStore.code:
+            raise
+    return reply_of(BlockAnswer, "block_parts", ask("block_parts", height))
+
+
+def _held(part: bytes) -> bytes:
+    if not part:
+        raise P2PLedgerError("it has no good copy")
+    return part
+
+
+def _block_record(block: Block) -> BlockRecord:
+    return BlockRecord(block.id, block.height, block.header.view, block.header.parent, block.encode())
+
+
+def _certificate_record(data: bytes) -> CertificateRecord:
+    one = Certificate.decode(data)
+    return CertificateRecord(one.kind, one.epoch, one.view, one.block, one.encode())
+
+
+class Repairer:
+    """For one open store, and one thread. ``pause`` is called between the steps of long work, and may raise to end it.
+
+    Each repair raises NoGoodCopy if a part stays damaged, and DamagedStore if the pages of ``chain.db`` are damaged.
+    """
+
+    def __init__(self, genesis: Genesis, store: Store, peers: Peers, pause: Callable[[], None] = lambda: None) -> None:
+        self._genesis, self._store, self._peers, self._pause = genesis, store, peers, pause
+        folder = store.directory / SNAPSHOTS_FOLDER
+        self._snapshots = Snapshots(folder, network_id=genesis.network_id, keep=_ALL_SNAPSHOTS)
+        self._validators: ValidatorChain | None = None
+        self._start = 0
+        """The height of the snapshot that a start will use, once it is verified."""
+        self.changes = 0
+        """Rows and files that it has written or dropped."""
+
+    def _fetch(self, what: str, fetch: Callable[[_Ask], _T]) -> _T:
+        """Return the first answer that ``fetch`` accepts."""
+        causes = []
+        for name in self._peers.names():
+            try:
+                return fetch(partial(self._peers.ask, name))
+            except (NodeStopped, SnapshotFailed):
+                raise  # The own disk has failed.
+            except P2PLedgerError as error:
+                if isinstance(error, PeerFault):
+                    self._peers.lied(name, error)
+                causes.append(f"{name}: {error.what[:200]}")
+        why = "; ".join(causes[:_MAX_CAUSES]) or "this node knows no peer's address"
+        raise NoGoodCopy(f"no peer has supplied {what}", why=why)
+
+    def _replace(self, record: Record, height: int = 0) -> None:
+        self._store.replace(record, height)
+        self.changes += 1
+
+    def repair(self, kind: str, item: int | bytes) -> None:
+        """Repair a ``block`` by its height, a ``batch`` by its digest, or the ``turn`` of an epoch."""
+        if isinstance(item, bytes):
+            self._replace(self._fetched_batch(item)[0])
+        elif kind == "turn":
+            if (known := self._validators) is not None and known.epoch >= item:
+                earlier = [each for each in known.changes[1:] if each.epoch < item]
+                self._validators = ValidatorChain(self._genesis, earlier, item - 1)
+            self.validators(item)
+        else:
+            block = self._block(item)
+            try:
+                self._receipts(block, self._batches(block))
+            finally:
+                self._finalisation(block)
+
+    # The parts of a block
+
+    def _block(self, height: int) -> Block:
+        """Return a final block, repaired. Where entries are lost, identifiers come from the blocks above."""
+        store, top = self._store, height
+        while store.final_id(top) is None and top < store.final_height:
+            top += 1
+        for each in range(top, height, -1):
+            self._identified_block(each)
+        return self._identified_block(height)
+
+    def _identified_block(self, height: int) -> Block:
+        store = self._store
+        if (block_id := store.final_id(height)) is None:
+            raise NoGoodCopy(f"the identifier of block {height} is lost")
+
+        def checked(data: bytes) -> Block:
+            block = self._sealed(data)
+            if (block.id, block.height) != (block_id, height):
+                raise PeerFault(f"its block {height} is not the final one", code="other_block")
+            return block
+
+        if block := _intact(lambda: checked(store.final_block(height) or b"")):
+            return block
+        block = _intact(lambda: checked(store.block_data(block_id) or b""))
+        block = block or self._fetch(f"block {height}", lambda ask: checked(_held(_block_answer(ask, height).block)))
+        self._replace(_block_record(block), height)
+        return block
+
+    def _sealed(self, data: bytes) -> Block:
+        """The identifier of a block does not cover its seal."""
+        block = Block.decode(data)
+        if self._genesis.engine == "simplex":
+            is_right = not block.seal
+        else:
+            is_right = bool(block.seal) and verify(block.header.proposer, block.seal, SEAL_TAG + block.id)
+        if not is_right:
+            raise PeerFault(f"its block {block.height} has a wrong seal", code="bad_seal")
+        return block
+
+    def _batches(self, block: Block) -> list[core.Columns]:
+        batches, failure = [], None
+        for digest in block.digests:
+            try:
+                if (columns := self._own_batch(digest)) is None:
+                    record, columns = self._fetched_batch(digest)
+                    self._replace(record, block.height)
+                batches.append(columns)
+            except NoGoodCopy as error:  # The others may have good copies.
+                failure = error
+            self._pause()
+        if failure is not None:
+            raise failure
+        return batches
+
+    def _own_batch(self, digest: bytes) -> core.Columns | None:
+        return _intact(lambda: scanned(self._genesis, digest, self._store.batch(digest)))
+
+    def _fetched_batch(self, digest: bytes) -> tuple[BatchRecord, core.Columns]:
+        def fetch(ask: _Ask) -> tuple[BatchRecord, core.Columns]:
+            data = reply_of(BatchAnswer, "batch", ask("batch", digest)).batch
+            columns = signed_columns(data, self._genesis.network_id, self._genesis.parameters)
+            if columns is None or columns.digest != digest:
+                raise PeerFault(f"its batch {digest.hex()} is another one, or unsigned", code="bad_batch")
+            return BatchRecord(digest, columns.maker, columns.sequence, data), columns
+
+        return self._fetch(f"batch {digest.hex()}", fetch)
+
+    def _receipts(self, block: Block, batches: list[core.Columns]) -> None:
+        """Those of the newest block can be verified only when the next one is final."""
+        height, codes = block.height, b""
+        stored = _intact(partial(self._store.receipts, height))
+        if any(batch.count for batch in batches):
+            if height >= self._store.final_height:
+                return
+            above = self._block(height + 1).header
+
+            def checked(data: bytes) -> bytes:
+                check_receipts(batches, data, above)
+                return data
+
+            own = None if stored is None else _intact(partial(checked, stored.codes))
+            what = f"the receipts of block {height}"
+            codes = own or self._fetch(what, lambda ask: checked(_held(_block_answer(ask, height).codes)))
+        if stored is None or stored.codes != codes:
+            self._replace(ReceiptsRecord(height, block.id, codes), height)
+
+    def _finalisation(self, block: Block) -> None:
+        """Nodes keep those of different blocks. One that no peer has is dropped, since a later one stands for it."""
+        store, header = self._store, block.header
+        if _intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
+            return
+        validators, answers = self.validators(header.epoch), []
+
+        def fetch(ask: _Ask) -> bytes:
+            answers.append(data := _block_answer(ask, block.height).finalisation)
+            validators.check([header.encode()], _held(data))
+            return data
+
+        try:
+            self._replace(_certificate_record(self._fetch(f"the finalisation of {block.height}", fetch)), block.height)
+        except NoGoodCopy:
+            if b"" not in answers or block.height >= store.final_height:
+                raise
+            store.drop_finalisation(block.id)
+            self.changes += 1
+
+    def validators(self, epoch: int) -> ValidatorChain:
+        """Return the validators up to an epoch, by their proofs. Damaged and missing proofs are repaired."""
+        chain = self._validators = self._validators or ValidatorChain(self._genesis)
+
+        def added(data: bytes) -> bytes:
+            chain.add(Turn.decode(data))
+            return data
+
+        def fetch(ask: _Ask) -> bytes:
+            return added(reply_of(TurnsAnswer, "turns", ask("turns", chain.epoch + 1, 0)).turns[0])
+
+        while (wanted := chain.epoch + 1) <= epoch:
+            if not _intact(lambda: added(self._store.turn(chain.epoch + 1) or b"")):
+                self._replace(TurnRecord(wanted, self._fetch(f"the validator-set proof of epoch {wanted}", fetch)))
+            self._pause()
+        return chain
+
+    # At the start
+
+    def prepare_start(self) -> None:
+        """Repair all that a start reads: a snapshot, the later blocks and their batches, and what is not final.
+
+        Where one of those blocks has no good copy, or no snapshot is left, a peer's snapshot takes the place.
+        """
+        store = self._store
+        start = self._start = self._start or self._usable_snapshot()
+        height = store.final_height
+        try:
+            if not start and store.first_height > 1:
+                height = store.first_height
+                raise NoGoodCopy("no usable snapshot is left")
+            while height > max(0, min(start, store.final_height - 1)):
+                self._batches(self._block(height))
+                height -= 1
+        except NoGoodCopy as lack:
+            if self._genesis.engine != "simplex":
+                raise
+            try:
+                self._fetch(f"a snapshot of height {height} or later", partial(self._take_snapshot, height))
+            except NoGoodCopy as other:
+                raise NoGoodCopy(f"{lack}. Also, {other}") from None
+            self._start = 0
+            return self.prepare_start()
+        if store.final_height:
+            with suppress(NoGoodCopy):
+                self.repair("block", store.final_height)
+        self.changes += store.drop_damaged_tail()
+        return None
+
+    def _usable_snapshot(self) -> int:
+        """Return the height of the newest snapshot that is whole and on this chain; 0 if there is none."""
+        store, snapshots = self._store, self._snapshots
+        for height in snapshots.heights():
+            if store.first_height <= height <= highest_start(store):
+                try:
+                    snapshot = snapshots.check(snapshots.path_of(height), self._pause)
+                    for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
+                        self._pause()
+                except (DamagedStore, PeerFault):
+                    continue
+                if store.final_id(height) is None:
+                    with suppress(NoGoodCopy):
+                        self._block(height + 1)
+                if store.final_id(height) == snapshot.block_id:
+                    return height
+        return 0
+
+    def _take_snapshot(self, min_height: int, ask: _Ask) -> None:
+        """The lowest offer needs the fewest further blocks."""
+        offers = reply_of(StorageAnswer, "storage", ask("storage")).snapshots
+        height, size_bytes = min((offer for offer in offers if min_height <= offer[0] < 2**62), default=(0, 0))
+        if not height:
+            raise P2PLedgerError("it offers none")
+        if 2 * size_bytes > shutil.disk_usage(self._store.directory).free:
+            raise P2PLedgerError(f"its snapshot of {size_bytes:,} bytes is more than half of the free disk space here")
+        own_height = self._store.final_height
+        while self._store.final_height <= height:
+            self._extend(ask)
+        for added in range(own_height + 1, self._store.final_height):
+            with suppress(NoGoodCopy):
+                self.repair("block", added)
+        above = self._block(height + 1).header
+
+        def chunks() -> Iterator[bytes]:
+            cursor, got_bytes = 0, 0
+            while (answer := reply_of(ChunkAnswer, "snapshot", ask("snapshot", height, cursor))).chunk:
+                cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk)
+                if got_bytes > size_bytes:
+                    raise PeerFault(f"its snapshot is longer than the {size_bytes} bytes it offered", code="too_large")
+                yield answer.chunk
+
+        root = above.parent_state_root
+        self._snapshots.write(height, above.parent, root, verified_chunks(chunks(), root=root))
+        self.changes += 1
+
+    def _extend(self, ask: _Ask) -> None:
+        """Store a peer's next final blocks, up to one with a finalisation, without their receipts."""
+        store, blocks, finalisation = self._store, list[Block](), b""
+        first = store.final_height + 1
+        while not finalisation:
+            if len(blocks) == _MAX_UNPROVED:
+                raise P2PLedgerError(f"it has no finalisation above height {first}")
+            answer = _block_answer(ask, first + len(blocks))
+            blocks.append(self._sealed(_held(answer.block)))
+            finalisation = answer.finalisation
+        if (blocks[0].header.parent, blocks[0].height) != (store.final_id(first - 1), first):
+            raise PeerFault(f"its block {first} does not follow the newest one here", code="broken_chain")
+        epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // self._genesis.parameters.epoch_blocks)
+        self.validators(epoch).check([block.header.encode() for block in blocks], finalisation)
+        store.commit([_certificate_record(finalisation)])
+        for block in blocks:
+            batches = [self._fetched_batch(digest)[0] for digest in block.digests]
+            store.commit([*batches, _block_record(block), FinalRecord(block.height, block.id)])
+            self.changes += 1

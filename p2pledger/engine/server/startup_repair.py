@@ -1,0 +1,174 @@
+"""Repairs what a start needs, before the node exists. It waits until some peer has a good copy.
+
+Validators that start together may each lack another block. So meanwhile each listens on its port, and answers the
+others' queries for blocks and batches. Without a state it cannot tell who else may read them, and admits nobody else.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import trio
+
+from p2pledger.engine.directory.config import ServerConfig, load_config
+from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.validator_chain import ValidatorChain
+from p2pledger.engine.network.certificates import NodeCertificate
+from p2pledger.engine.network.effects import CLIENT, OBSERVER, Event, Identity, Received
+from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.transport import Sessions
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.repair import NoGoodCopy, Repairer
+from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.chain.messages import Answer, Query, decode_message
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.keys import Keypair
+
+_FIRST_PAUSE_S: Final = 0.25
+_LAST_PAUSE_S: Final = 8.0
+_TELL_AFTER_S: Final = 5.0
+"""The peers may be starting too."""
+_TELL_EVERY_S: Final = 60.0
+_HINT: Final = "Add a peer that has a good copy. Keep this directory: it may hold the last copy of other blocks"
+
+
+async def repair_at_start(
+    config: ServerConfig,
+    genesis: Genesis,
+    keypair: Keypair,
+    store: Store,
+    journal: Journal,
+    cause: NodeStopped,
+    *,
+    has_peers: bool,
+) -> int:
+    """Repair the store after a start has failed with ``cause``, and return the port that the node must keep.
+
+    Raises ``cause`` if nothing can be repaired, and DamagedStore if ``chain.db`` has to be rebuilt.
+    """
+    sources = Sources(config, genesis, keypair, journal)
+    sources.addresses = partial(_addresses, config)
+    repairer = Repairer(genesis, store, sources, trio.from_thread.check_cancelled)
+    found = ": ".join(filter(None, (cause.what, cause.why)))
+    journal.write("warning", "repair_started", (("sentence", found),))
+    port, failure = config.listen_port, None
+
+    def listening(bound: int) -> None:
+        nonlocal port
+        port = bound
+        journal.write("info", "repair_listening", (("host", config.listen_host), ("port", port)))
+
+    async def repair() -> None:
+        pause_s, tell_s = _FIRST_PAUSE_S, trio.current_time() + _TELL_AFTER_S
+        while True:
+            try:
+                async with sources.opened():
+                    return await trio.to_thread.run_sync(repairer.prepare_start)
+            except NoGoodCopy as lack:
+                if not has_peers:
+                    raise NodeStopped(found, where=cause.where, hint=_HINT, code=cause.code) from None
+                if trio.current_time() >= tell_s:
+                    tell_s = trio.current_time() + _TELL_EVERY_S
+                    journal.write("error", "repair_waiting", (("sentence", f"{lack}. {_HINT}"),))
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _LAST_PAUSE_S)
+
+    validators = await trio.to_thread.run_sync(_newest_validators, genesis, store)
+
+    def is_trusted(key: bytes) -> bool:
+        return key in validators and key in sources.addresses()
+
+    async with trio.open_nursery() as nursery:
+        if has_peers:
+            nursery.start_soon(serve_stored, config, genesis, keypair, store, is_trusted, listening)
+        try:
+            await repair()
+        except P2PLedgerError as error:
+            failure = error
+        nursery.cancel_scope.cancel()
+    if failure is not None or not repairer.changes:
+        raise failure or cause
+    journal.write("warning", "repaired", (("kind", "start"), ("rows", repairer.changes), ("sentence", found)))
+    return port
+
+
+def _addresses(config: ServerConfig) -> dict[bytes, tuple[str, int]]:
+    """The operator, or the parent process, may add peers to the file while the node waits."""
+    with suppress(P2PLedgerError):
+        return {**config.peer_addresses, **load_config(config.directory).peer_addresses}
+    return dict(config.peer_addresses)
+
+
+def _newest_validators(genesis: Genesis, store: Store) -> set[bytes]:
+    """Return the keys of the last two epochs that the stored proofs reach."""
+    if genesis.engine != "simplex":
+        return {seat.key for seat in genesis.validator_set.members}
+    chain = ValidatorChain(genesis)
+    with suppress(DamagedStore, PeerFault):
+        while data := store.turn(chain.epoch + 1):
+            chain.add(Turn.decode(data))
+    return {seat.key for epoch in (chain.epoch - 1, chain.epoch) for seat in chain[epoch].members}
+
+
+async def serve_stored(
+    config: ServerConfig,
+    genesis: Genesis,
+    keypair: Keypair,
+    store: Store,
+    is_trusted: Callable[[bytes], bool],
+    listening: Callable[[int], None],
+) -> None:
+    """Answer the queries of trusted keys until it is cancelled. ``listening`` is told the port."""
+
+    def admit(identity: Identity) -> tuple[str, str] | None:
+        if identity.role == CLIENT and is_trusted(identity.node_key):
+            return None
+        return "repairing", "this node repairs its store before it starts; its log has the details"
+
+    async def deliver(events: Sequence[Event]) -> None:
+        for event in events:
+            if isinstance(event, Received):
+                try:
+                    if not isinstance(query := decode_message(event.payload), Query):
+                        raise PeerFault("this node accepts only queries until it has started", code="wrong_role")
+                    sessions.send(event.session, stored_answer(store, query).encode())
+                except PeerFault as fault:
+                    sessions.end(event.session, fault.code, str(fault))
+
+    local = LocalEnd(genesis.hash, keypair, OBSERVER, config.name)
+    sessions = Sessions(local, NodeCertificate.fresh(), admit=admit, deliver=deliver, log=lambda *line: None)
+    port = await sessions.listen(config.listen_host, config.listen_port)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(sessions.run)
+        listening(port)
+
+
+def stored_answer(store: Store, query: Query) -> Answer:
+    """Answer ``batch`` and ``block_parts`` from the store. ``block`` gets the code that makes a peer ask for parts."""
+
+    def part(read: Callable[[], bytes | None]) -> bytes:
+        with suppress(NodeStopped):
+            return read() or b""
+        return b""
+
+    def finalisation(height: int) -> bytes | None:
+        found = store.certificate(VoteKind.FINALISE, block=store.final_id(height) or b"")
+        return None if found is None else found.data
+
+    def codes(height: int) -> bytes | None:
+        return None if (found := store.receipts(height)) is None else found.codes
+
+    match query.kind, query.arguments:
+        case "block_parts", (int(height),) if 0 < height < 2**62:
+            parts = (part(partial(read, height)) for read in (store.final_block, finalisation, codes))
+            return Answer(query.request, "", tuple(parts))
+        case "batch", (bytes(digest),) if len(digest) == 32 and (data := part(partial(store.batch, digest))):
+            return Answer(query.request, "", (data,))
+    return Answer(query.request, DamagedStore.code, ("it repairs its own store, and has no good copy",))

@@ -1,0 +1,213 @@
+"""Opens a store whose files are damaged as a whole. Nothing is deleted: such files move to a folder ``damaged-N``.
+
+    damaged                                  then
+    votes.db, or the record log              the node cannot know what it voted, and only observes
+    pages or own entries of chain.db         every readable row is copied into a new file
+
+The new ``chain.db`` ends with the newest final block whose entry is readable. It may have holes below, which are
+repaired like any damaged block. It is built in a folder of its own, whose renaming marks it as complete, so a crash
+either repeats the work or finishes the exchange of the files.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from p2pledger.engine.storage import pruning
+from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, want_rebuild
+from p2pledger.engine.storage.database import CHAIN, Connection, translated
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory
+from p2pledger.engine.storage.lock import DirectoryLock
+from p2pledger.engine.storage.store import Store
+from p2pledger.engine.storage.tables import (
+    BLOCKS,
+    CHAIN_FILE,
+    FINALS,
+    LOG_FILE,
+    META,
+    OPEN_BATCHES,
+    OPEN_BLOCKS,
+    PROVED_NAME,
+    VOTES_FILE,
+    Column,
+    Table,
+    to_u64,
+)
+from p2pledger.engine.storage.verify import block_of
+
+_UNFINISHED: Final = "rebuilding"
+_FINISHED: Final = "rebuilt"
+_WINDOW_ROWS: Final = 64
+_WINDOWS_PER_COMMIT: Final = 4
+_MAX_FAILURES: Final = 64 * 32
+"""Unreadable windows in a row. Their distance doubles after every 64, so the last one lies beyond all rows."""
+
+
+def open_salvaging(
+    directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool, has_peers: bool
+) -> Store:
+    """``Store.open`` for a node that repairs itself. Without peers, a ``chain.db`` with nothing readable is refused."""
+    notes: list[str] = []
+    salvaged: set[str] = set()
+    if (directory / _FINISHED).exists():
+        with _held(directory, name):
+            _exchange(directory)
+    while True:
+        try:
+            store = Store.open(
+                directory, network_id=network_id, node_key=node_key, name=name, fresh=fresh, repairs=True
+            )
+        except DamagedStore as error:
+            file = VOTES_FILE if error.where.startswith(VOTES_FILE) else CHAIN_FILE
+            if file in salvaged:
+                raise
+            salvaged.add(file)
+            found = ": ".join(filter(None, (error.what, error.why)))
+            with _held(directory, name):
+                if file == VOTES_FILE:
+                    fresh, kept = False, _give_up_votes(directory)
+                    notes.append(f"{found}. The vote log is kept in {kept.name}")
+                    continue
+                if not _copy_readable(directory, {"network_id": network_id, "node_key": node_key}) and not has_peers:
+                    shutil.rmtree(directory / _UNFINISHED)
+                    raise
+                want_rebuild(directory, found)
+                (directory / _UNFINISHED).rename(directory / _FINISHED)
+                sync_directory(directory)
+                notes.append(f"{found}. It is rebuilt from its readable rows, and kept in {_exchange(directory).name}")
+        else:
+            store.notes = (*notes, *store.notes)
+            store.is_rebuilt = CHAIN_FILE in salvaged
+            return store
+
+
+@contextmanager
+def _held(directory: Path, name: str) -> Iterator[None]:
+    lock = DirectoryLock(directory, name)
+    try:
+        with translated(str(directory)):
+            yield
+    finally:
+        lock.release()
+
+
+def _give_up_votes(directory: Path) -> Path:
+    """``votes.db`` goes first: without it, nothing that is left lets the key vote."""
+    kept = set_aside(directory, [VOTES_FILE, f"{VOTES_FILE}-wal", f"{VOTES_FILE}-shm"])
+    with suppress(FileNotFoundError):  # The log stays too, since chain.db may lack its blocks.
+        shutil.copyfile(directory / LOG_FILE, kept / LOG_FILE)
+    return kept
+
+
+def _exchange(directory: Path) -> Path:
+    """Put the finished file in place, and return the folder of the old one. Every step can be repeated."""
+    finished, kept = directory / _FINISHED, directory
+    if (finished / CHAIN_FILE).exists():
+        kept = set_aside(directory, [CHAIN_FILE, f"{CHAIN_FILE}-wal", f"{CHAIN_FILE}-shm"])
+        (finished / CHAIN_FILE).rename(directory / CHAIN_FILE)
+        sync_directory(directory)
+    remove_durably(directory / REBUILD_FILE)
+    shutil.rmtree(finished)
+    sync_directory(directory)
+    return kept
+
+
+def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
+    """Build the new file, and return whether it has a final block. WrongStore if the old one is another node's."""
+    folder = directory / _UNFINISHED
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    try:
+        with closing(Connection(folder, CHAIN, create=True)) as new:
+            new.create(owner)
+            with suppress(DamagedStore), closing(Connection(directory, CHAIN, alone=True)) as old:
+                for table in CHAIN.tables:
+                    _copy_table(old, new, table)
+                    if table is META:
+                        new.check_owner(owner["network_id"], owner["node_key"])
+                _copy_pruned_digests(old, new)
+            with new.transaction():
+                has_finals = _make_consistent(new)
+            new.empty_log()
+    except BaseException:
+        shutil.rmtree(folder, ignore_errors=True)  # The disk may be full.
+        raise
+    sync_directory(folder)
+    return has_finals
+
+
+def _copy_table(old: Connection, new: Connection, table: Table) -> None:
+    windows = _readable_windows(old, table)
+    while some := list(islice(windows, _WINDOWS_PER_COMMIT)):
+        with new.transaction():
+            new.insert(table, [row for rows in some for row in rows if table.is_intact(row)], replace=True)
+
+
+def _readable_windows(old: Connection, table: Table) -> Iterator[list[tuple[Column, ...]]]:
+    """Yield the rows of a table by ranges of rowids. A search by rowid passes a damaged page that would end a scan."""
+    start, failures = 0, 0
+    while failures < _MAX_FAILURES and start < 2**62:
+        try:
+            [(following,)] = old.rows(f"SELECT min(rowid) FROM {table.name} WHERE rowid >= ?", (start,))
+            if following is None:
+                return
+            start, failures = max(start, min(following, 2**62)), 0
+            yield old.rows(table.select + "WHERE rowid BETWEEN ? AND ?", (start, start + _WINDOW_ROWS - 1))
+        except DamagedStore:
+            rows = []
+            for number in range(start, start + _WINDOW_ROWS):
+                with suppress(DamagedStore):
+                    rows += old.rows(table.select + "WHERE rowid = ?", (number,))
+            failures = 0 if rows else failures + 1
+            yield rows
+        start += _WINDOW_ROWS << failures // 64
+
+
+def _copy_pruned_digests(old: Connection, new: Connection) -> None:
+    """A lost digest is harmless: a node that starts from a snapshot has none."""
+    if not old.row("SELECT 1 FROM sqlite_master WHERE name = 'pruned_batches'"):
+        return
+    with new.transaction():
+        pruning.set_anchor(new, pruning.number_in(new, "anchor"))
+        for prefix in range(1 << 12):
+            low, high = ((prefix << 4).to_bytes(2, "big"), (prefix << 4 | 15).to_bytes(2, "big") + b"\xff" * 30)
+            with suppress(DamagedStore):
+                for row in old.rows("SELECT digest FROM pruned_batches WHERE digest BETWEEN ? AND ?", (low, high)):
+                    new.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", row)
+
+
+def _make_consistent(chain: Connection) -> bool:
+    """Derive again what a lost row may have said about the others. Return whether there is a final block."""
+    chain.run("DELETE FROM meta WHERE name = ?", (PROVED_NAME,))
+    lowest = chain.row(FINALS.select + "ORDER BY height LIMIT 1")
+    if lowest is None:  # Like a new file. Its blocks would count as not final.
+        for table in CHAIN.tables[1:]:
+            chain.run(f"DELETE FROM {table.name}")
+        chain.run("DROP TABLE IF EXISTS pruned_batches")
+        chain.run("DELETE FROM meta WHERE name NOT IN ('network_id', 'node_key')")
+        return False
+    if chain.meta("base") is None:
+        chain.set_meta("base", to_u64(lowest[0]) + lowest[2])
+    first = pruning.number_in(chain, "base")
+    if first > 1 or pruning.number_in(chain, "anchor"):
+        pruning.set_anchor(chain, pruning.number_in(chain, "anchor") or first)
+    [(newest,)] = chain.rows("SELECT max(height) FROM finals")
+    chain.run("DELETE FROM receipts WHERE height > ?", (newest,))
+    chain.run("DELETE FROM open_blocks WHERE id NOT IN (SELECT id FROM blocks) OR id IN (SELECT block FROM finals)")
+    chain.run("DELETE FROM open_batches WHERE digest NOT IN (SELECT digest FROM batches)")
+    unlisted = "SELECT id FROM blocks WHERE id NOT IN (SELECT id FROM open_blocks UNION ALL SELECT block FROM finals)"
+    for [block_id] in chain.rows(unlisted):
+        block = block_of(chain.rows(BLOCKS.select + "WHERE id = ?", (block_id,))[0])
+        if block.height > newest:
+            held = [one for one in block.digests if chain.row("SELECT 1 FROM batches WHERE digest = ?", (one,))]
+            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(digest) for digest in held])
+        elif block.height >= first and not chain.row("SELECT 1 FROM finals WHERE height = ?", (block.height,)):
+            continue  # Its entry among the final blocks is lost, and gets repaired.
+        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(block_id)])
+    return True

@@ -1,0 +1,401 @@
+"""Damage fails only the request that needs it, and the node heals from its peers: running, and at its start."""
+
+import shutil
+import sqlite3
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from p2pledger.engine.directory.config import ServerConfig, load_keypair
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.engine.server import scrubbing, serve
+from p2pledger.engine.server.anchor import final_block
+from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.scrubbing import Progress
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.tables import turn_name
+from p2pledger.oversight.verification.node_checks import node_checks
+from p2pledger.oversight.verification.stores import audit_store
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.errors import NodeStopped
+from p2pledger.primitives.text.parsers import parse_json
+from tests.engine.server.grown import (
+    FOUNDER,
+    GENESIS,
+    NEWCOMER,
+    address_of,
+    caught_up,
+    client_of,
+    events,
+    grown,
+    started,
+    store_of,
+    trade,
+    until,
+)
+from tests.engine.server.liar import flipped, lying
+from tests.engine.server.small_node import make_directory
+
+FINALISE = int(VoteKind.FINALISE)
+PAGE_BYTES = 4_096
+
+
+@pytest.fixture
+def scrubs_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scrubbing, "FIRST_PASS_S", 0)
+    monkeypatch.setattr(scrubbing, "_REST_FACTOR", 0)
+
+
+@pytest.fixture(autouse=True)
+def retries_soon(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scrubbing, "_LOOK_S", 0.05)
+    monkeypatch.setattr(scrubbing, "_FIRST_RETRY_S", 0.1)
+
+
+def run(config: ServerConfig, sql: str, *values: object, file: str = "chain.db") -> list[Any]:
+    with closing(sqlite3.connect(config.directory / file, isolation_level=None, timeout=60)) as database:
+        return database.execute(sql, values).fetchall()
+
+
+def rot(config: ServerConfig, table: str, column: str, where: str, *values: object, file: str = "chain.db") -> None:
+    [(number, data)] = run(config, f"SELECT rowid, {column} FROM {table} WHERE {where}", *values, file=file)
+    run(config, f"UPDATE {table} SET {column} = ? WHERE rowid = ?", flipped(data), number, file=file)
+
+
+def rot_block(config: ServerConfig, block: Block) -> None:
+    rot(config, "blocks", "data", "id = ?", block.id)
+
+
+def rot_batch(config: ServerConfig, block: Block) -> None:
+    rot(config, "batches", "data", "digest = ?", block.digests[0])
+
+
+def rot_receipts(config: ServerConfig, block: Block) -> None:
+    rot(config, "receipts", "codes", "height = ?", block.height)
+
+
+def blocks_of(config: ServerConfig) -> list[Block]:
+    with store_of(config) as store:
+        return [final_block(store, height) for height in range(store.first_height, store.final_height + 1)]
+
+
+def loaded_blocks(config: ServerConfig) -> list[Block]:
+    return [block for block in blocks_of(config) if block.digests]
+
+
+def snapshots_of(config: ServerConfig) -> Snapshots:
+    return Snapshots(config.directory / "snapshots", network_id=GENESIS.network_id)
+
+
+def rot_snapshots(config: ServerConfig) -> None:
+    for path in snapshots_of(config).paths():
+        path.write_bytes(flipped(path.read_bytes()))
+
+
+def findings(config: ServerConfig) -> tuple[str, ...]:
+    """Those of ``verify``."""
+    key = load_keypair(config.directory).public_key
+    return audit_store(GENESIS, config.directory, node_key=key, name=config.name).findings
+
+
+def heights(config: ServerConfig, event: str) -> list[int]:
+    return [line["height"] for line in events(config, event)]
+
+
+@asynccontextmanager
+async def beside(founder: ServerConfig, config: ServerConfig, **options: Any) -> AsyncIterator[RunningServer]:
+    """The validator, with the founder as its peer. ``options`` are the founder's."""
+    async with (
+        started(founder, **options) as other,
+        started(replace(config, peers=(address_of(other, FOUNDER),))) as server,
+    ):
+        yield server
+
+
+async def health_of(server: RunningServer) -> dict[str, Any]:
+    async with client_of(server) as client:
+        return parse_json((await client.query("health"))[0])
+
+
+async def test_a_scrub_repairs_every_part_of_old_blocks(tmp_path: Path, scrubs_at_once: None) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    blocks = loaded_blocks(config)[4:]
+    header, batch, receipts, entry, gone, shared = blocks[:6]
+    rot_block(config, header)
+    rot_batch(config, batch)
+    rot_receipts(config, receipts)
+    rot(config, "finals", "block", "height = ?", entry.height)
+    run(config, "DELETE FROM blocks WHERE height BETWEEN ? AND ?", *(h.to_bytes(8, "big") for h in (40, 43)))
+    run(config, "DELETE FROM finals WHERE height BETWEEN 40 AND 44")
+    run(config, "DELETE FROM batches WHERE digest = ?", gone.digests[0])
+    rot_block(config, shared)
+    rot_receipts(founder, shared)  # Each has what the other lacks.
+    rot(config, "meta", "value", "name = ?", turn_name(3))
+    for [number] in run(
+        config, "SELECT rowid FROM certificates WHERE kind = ? ORDER BY view LIMIT 6 OFFSET 40", FINALISE
+    ):
+        rot(config, "certificates", "data", "rowid = ?", number)
+    assert findings(config)
+    async with beside(founder, config) as server:
+        await trade(server, 2)
+        await until(lambda: events(config, "scrubbed"))
+        assert (await health_of(server))["state"] == "voting"
+    assert (findings(config), events(config, "store_damaged")) == ((), [])
+    assert {block.height for block in blocks[:6]} <= set(heights(config, "repaired"))
+    [check] = await trio.to_thread.run_sync(node_checks, config.directory)
+    count = len(events(config, "repaired"))
+    assert (check["ok"], check["warning"], check["found"]) == (True, True, f"none left; node-1 has repaired {count}")
+
+
+async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    header, batch, receipts, listed, indexed, *_ = loaded_blocks(config)
+    rot_block(config, header)
+    rot_batch(config, batch)
+    rot_receipts(config, receipts)
+    rot_batch(config, listed)
+    rot_block(config, indexed)
+    queries = [
+        ("block", header.height),
+        ("batch", batch.digests[0]),
+        ("block", receipts.height),
+        ("transactions", listed.height, 0, ()),
+    ]
+    key = load_keypair(config.directory).public_key
+    async with beside(founder, config) as server:
+        async with client_of(server) as client:
+            for count, query in enumerate(queries, 1):
+                with pytest.raises(RequestFailed, match="is damaged on this node's disk") as caught:
+                    await client.query(*query)
+                assert caught.value.code == "damaged_store"
+                await until(lambda count=count: len(events(config, "repaired")) == count)
+                await client.query(*query)
+        with closing(Finals(config.directory, GENESIS.network_id, key)) as finals:  # As another process reads.
+            with pytest.raises(DamagedStore):
+                finals.block(indexed.height)
+            await until(lambda: indexed.height in heights(config, "repaired"))
+            assert finals.block(indexed.height) == indexed.encode()
+        await trade(server, 2)
+    assert findings(config) == ()
+
+
+async def test_a_peer_catches_up_past_damaged_blocks(tmp_path: Path) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    blocks = loaded_blocks(config)
+    rot_block(config, blocks[5])
+    rot_batch(config, blocks[9])
+    async with beside(founder, config) as server:
+        with_one_peer = make_directory(tmp_path, GENESIS, NEWCOMER, peers=(address_of(server),))
+        async with started(with_one_peer) as newcomer:
+            await caught_up(newcomer, server)
+    assert (len(events(config, "repaired")), findings(config)) == (2, ())
+
+
+LIES = {
+    "block": ("block", rot_block, lambda block, proof, codes: (GENESIS.block.encode(), proof, codes)),
+    "seal": ("block", rot_block, lambda block, *rest: (replace(Block.decode(block), seal=bytes(64)).encode(), *rest)),
+    "receipts": ("block", rot_receipts, lambda block, proof, codes: (block, proof, flipped(codes))),
+    "signature": ("batch", rot_batch, lambda batch: (flipped(batch),)),
+}
+
+
+@pytest.mark.parametrize("lie", LIES)
+async def test_a_false_copy_is_never_stored(tmp_path: Path, scrubs_at_once: None, lie: str) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    kind, damage, falsify = LIES[lie]
+    block = loaded_blocks(config)[3]
+    damage(config, block)
+    before = findings(config)
+    async with beside(founder, config, make_peer=lying(kind, falsify)):
+        await until(lambda: events(config, "store_damaged"))
+    assert events(config, "repair_peer_lied")
+    assert (heights(config, "store_damaged"), findings(config)) == ([block.height], before)
+
+
+async def test_a_block_without_a_good_copy_is_named_until_one_turns_up(tmp_path: Path, scrubs_at_once: None) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    block = loaded_blocks(config)[3]
+    for each in (founder, config):
+        rot_block(each, block)
+    async with beside(founder, config) as server:
+        await until(lambda: events(config, "scrubbed"))
+        await trade(server, 2)
+        health = await health_of(server)
+        assert (health["state"], health["sentence"].split(":")[0]) == ("damaged", f"block {block.height} is damaged")
+        run(founder, "UPDATE blocks SET data = ? WHERE id = ?", block.encode(), block.id)
+        await until(lambda: events(config, "repaired"))
+        assert (await health_of(server))["state"] == "voting"
+    [line] = events(config, "store_damaged")
+    assert f"no peer has supplied block {block.height}" in line["sentence"]
+    assert findings(config) == ()
+
+
+async def test_damage_beyond_the_listed_findings_is_still_repaired(
+    tmp_path: Path, scrubs_at_once: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scrubbing, "_MAX_FINDINGS", 2)
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    *lost, last = loaded_blocks(config)[:5]
+    for block in lost:
+        rot_batch(founder, block)
+        rot_batch(config, block)
+    rot_batch(config, last)
+    async with beside(founder, config):
+        await until(lambda: events(config, "scrubbed"))
+    assert [one.height for one in Progress.load(config.directory).findings] == [block.height for block in lost[:2]]
+    assert heights(config, "repaired") == [last.height]
+
+
+async def test_a_start_repairs_what_it_replays(tmp_path: Path) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    rot_snapshots(config)
+    blocks, loaded = blocks_of(config), loaded_blocks(config)
+    rot_block(config, blocks[0])
+    rot_block(config, blocks[-1])
+    rot_batch(config, loaded[7])
+    rot(config, "certificates", "data", "kind = ? ORDER BY view DESC LIMIT 1", FINALISE)
+    async with beside(founder, config) as server:
+        assert server.may_vote
+        await trade(server, 2)
+    assert findings(config) == ()
+
+
+async def test_a_start_without_peers_names_the_block_and_keeps_everything(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    newest = blocks_of(config)[-1]
+    rot_block(config, newest)
+    before = findings(config)
+    with pytest.raises(NodeStopped, match=f"{newest.id.hex()} is damaged.*Keep this directory") as caught:
+        await serve(config)
+    assert (caught.value.code, findings(config)) == ("damaged_store", before)
+
+
+async def test_the_block_of_the_snapshot_is_not_needed(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    blocks, snapshots = blocks_of(config), snapshots_of(config)
+    snapshots.remove(above_height=blocks[-2].height)
+    rot_block(config, blocks[snapshots.heights()[0] - 1])
+    async with started(config) as server:
+        await trade(server, 2)
+
+
+async def test_a_peers_snapshot_stands_for_a_block_without_a_good_copy(tmp_path: Path, scrubs_at_once: None) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    block = loaded_blocks(config)[3]
+    for each in (founder, config):
+        rot_block(each, block)
+    rot_snapshots(config)
+    async with beside(founder, config) as server:
+        await trade(server, 2)
+        await until(lambda: events(config, "scrubbed"))
+    assert heights(config, "store_damaged") == [block.height]
+
+
+async def test_a_pruned_node_without_snapshots_gets_one_from_above_its_chain(
+    tmp_path: Path, scrubs_at_once: None
+) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    assert prune_directory(founder.directory, 15)
+    rot_snapshots(founder)
+    async with started(config) as server:
+        await trade(server, 24)
+        async with started(replace(founder, peers=(address_of(server),))) as pruned:
+            await caught_up(pruned, server)
+            await until(lambda: events(founder, "scrubbed"))
+            while Progress.load(founder.directory).findings:  # A new anchor needs a block above it.
+                await trade(server, 1)
+    assert findings(founder) == ()
+
+
+async def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path, scrubs_at_once: None) -> None:
+    config = grown(tmp_path, snapshot_every=1_000)
+    newest = snapshots_of(config).paths()[0]
+    newest.write_bytes(flipped(newest.read_bytes()))
+    async with started(config):
+        await until(lambda: events(config, "snapshot"))
+    assert heights(config, "repaired") == [int(newest.stem)]
+    snapshots = snapshots_of(config)
+    assert len([snapshots.check(path) for path in snapshots.directory.iterdir()]) == 2
+
+
+def test_pruning_passes_a_block_without_a_good_copy(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    rot_block(config, loaded_blocks(config)[3])
+    assert prune_directory(config.directory, 15) > 50
+    assert findings(config) == ()
+
+
+def leaf_pages(config: ServerConfig, name: str) -> Iterator[int]:
+    """The children of the root of a table or index (SQLite's file format, section 1.6)."""
+    [(root,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = ?", name)
+    page = (config.directory / "chain.db").read_bytes()[(root - 1) * PAGE_BYTES :][:PAGE_BYTES]
+    assert page[0] in (2, 5), "the root is an interior page"
+    for cell in range(int.from_bytes(page[3:5], "big")):
+        at = int.from_bytes(page[12 + 2 * cell :][:2], "big")
+        yield int.from_bytes(page[at : at + 4], "big")
+    yield int.from_bytes(page[8:12], "big")
+
+
+def wipe(config: ServerConfig, page: int) -> None:
+    with (config.directory / "chain.db").open("r+b") as file:
+        file.seek((page - 1) * PAGE_BYTES)
+        file.write(bytes(PAGE_BYTES))
+
+
+@pytest.mark.parametrize(("table", "leaf"), [("blocks", 2), ("batches", 3), ("finals", 0), ("finals", -1), ("", 0)])
+async def test_damaged_pages_are_salvaged_at_the_start(
+    tmp_path: Path, scrubs_at_once: None, table: str, leaf: int
+) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    wipe(config, list(leaf_pages(config, table))[leaf] if table else 1)
+    damaged = (config.directory / "chain.db").read_bytes()
+    async with started(founder) as other, started(replace(config, peers=(address_of(other, FOUNDER),))) as server:
+        await caught_up(server, other)
+        await until(lambda: events(config, "scrubbed"))
+        assert server.may_vote
+        await trade(server, 2)
+    assert (config.directory / "damaged-1/chain.db").read_bytes() == damaged
+    assert findings(config) == ()
+
+
+async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(tmp_path: Path, scrubs_at_once: None) -> None:
+    founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
+    block, path = loaded_blocks(config)[3], config.directory / "chain.db"
+    row = block.id + block.height.to_bytes(8, "big")
+    path.write_bytes(path.read_bytes().replace(row, bytes([row[0] ^ 1]) + row[1:]))
+    assert findings(config)
+    async with beside(founder, config) as server:
+        await until(lambda: events(config, "scrubbed"))
+        await trade(server, 2)
+        assert "restart the node" in (await health_of(server))["sentence"]
+    async with beside(founder, config):
+        await until(lambda: len(events(config, "scrubbed")) == 2)
+    assert (findings(config), Progress.load(config.directory).findings) == ((), ())
+
+
+async def test_a_node_with_damaged_votes_observes_for_good(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    rot(config, "votes", "data", "1 ORDER BY view DESC LIMIT 1", file="votes.db")
+    for _ in range(2):
+        async with started(config) as server:
+            assert (server.may_vote, (await health_of(server))["state"]) == (False, "observing")
+    assert run(config, "SELECT count(*) FROM votes", file="votes.db") == [(0,)]
+    assert run(config, "SELECT count(*) > 100 FROM votes", file="damaged-1/votes.db") == [(1,)]
+
+
+async def test_a_rebuild_that_was_interrupted_is_finished(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    (config.directory / "rebuilt").mkdir()
+    shutil.move(config.directory / "chain.db", config.directory / "rebuilt")
+    async with started(config) as server:
+        await trade(server, 2)
+    assert findings(config) == ()
