@@ -31,7 +31,8 @@ class Flaky(Keypair):
     trouble = ""
 
     def __init__(self, key: Keypair) -> None:
-        super().__init__(key.public_key, key._secret)
+        super().__init__(key.public_key, b"")
+        self.plain = key
         self.fails_in = -1
         self.signed: list[bytes] = []
 
@@ -41,7 +42,7 @@ class Flaky(Keypair):
             self.trouble, self.fails_in = "away" if self.fails_in == 0 else "", self.fails_in - 1
         if self.trouble:
             raise SignerFailed("away")
-        return super().sign(message)
+        return self.plain.sign(message)
 
 
 class FlakyNetwork(SmallNetwork):
