@@ -46,6 +46,9 @@ GenesisHashOption = Annotated[
 ]
 HostOption = Annotated[str, typer.Option("--host", help="The address to listen on.")]
 LimitOption = Annotated[int, typer.Option("--limit", min=1, max=1_000, help="Lines per page; --csv has all pages.")]
+MetricsOption = Annotated[
+    str, typer.Option("--metrics", metavar="HOST:PORT", help="Serve /live, /ready, /health and /metrics there.")
+]
 NodeArgument = Annotated[str, typer.Argument(help="The node's name, such as VENUE-A.")]
 PortOption = Annotated[int, typer.Option("--port", min=0, max=65_535, help="The port; 0 picks a free one.")]
 ProfileEngineOption = Annotated[

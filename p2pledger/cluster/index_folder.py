@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
-from p2pledger.client.access.directory import is_institution
-from p2pledger.engine.directory.config import CONFIG_FILE, load_config
+from p2pledger.client.access.directory import ClusterState, is_institution
+from p2pledger.engine.directory.config import CONFIG_FILE, ServerConfig, load_config
+from p2pledger.engine.rpc.connection import Place
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -25,3 +27,11 @@ def folder_of(directory: Path, node: str = "") -> Path:
         if not folders:
             hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
     raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
+
+
+def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
+    """Return the present address of a local node. A cluster's node takes a new port at each start."""
+    port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
+    if state is not None:
+        port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
+    return [Place(config.listen_host, port, key)] if port else []

@@ -14,7 +14,7 @@ import trio
 
 from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node, NodeFailed, NodeStats, last_error_in
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, open_child
 
 __all__ = ["NodeFailed", "NodeProcess", "NodeStats", "last_error_in"]
 
@@ -37,15 +37,8 @@ class NodeProcess(Node):
 
     async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
         command = module_command("p2pledger.server", str(self.directory))  # The same command in every release.
-        with self.output.open("ab") as output:
-            self._process = await trio.lowlevel.open_process(
-                [*command, "--ready-fd", str(reports), "--control-fd", str(orders), *["--closed"] * is_closed],
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                pass_fds=(reports, orders),
-                start_new_session=True,
-            )
+        command += ["--ready-fd", str(reports), "--control-fd", str(orders), *["--closed"] * is_closed]
+        self._process = await open_child(command, self.output, stdin=subprocess.DEVNULL, pass_fds=(reports, orders))
         self.identity = ProcessIdentity.of(self._process.pid)
 
     async def wait_ended(self) -> None:

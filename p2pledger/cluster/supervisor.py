@@ -15,6 +15,7 @@ import trio
 from p2pledger._moved import moved_names
 from p2pledger.client.access.control import SOCKET_FILE, read_line, socket_path
 from p2pledger.cluster.local import Cluster
+from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["supervise"]
@@ -43,14 +44,10 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
             reason = "down"
             ending.set()
 
-    async def hear_signals(*, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+    def end_at(number: signal.Signals) -> None:
         nonlocal reason
-        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
-            task_status.started()
-            async for number in signals:
-                reason = signal.Signals(number).name
-                ending.set()
-                return
+        reason = number.name
+        ending.set()
 
     listener = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
     path = cluster.directory / SOCKET_FILE
@@ -60,7 +57,7 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
     listener.listen(16)
     try:
         async with trio.open_nursery() as nursery:
-            await nursery.start(hear_signals)
+            await nursery.start(receive_signals, (*STOP_SIGNALS, signal.SIGHUP), end_at)
             nursery.start_soon(trio.serve_listeners, serve, [trio.SocketListener(listener)])
             task_status.started()
             await ending.wait()

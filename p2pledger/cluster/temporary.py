@@ -9,6 +9,8 @@ import tempfile
 from pathlib import Path
 from typing import Final, Self
 
+from p2pledger.engine.server.children import start_child
+
 __all__ = ["TemporaryFolder"]
 
 _KEEPER: Final = """
@@ -33,13 +35,8 @@ class TemporaryFolder:
 
     def __init__(self, prefix: str = "p2pledger-", parent: str | Path | None = None) -> None:
         self.path = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
-        self._keeper = subprocess.Popen(
-            [sys.executable, "-I", "-S", "-c", _KEEPER, str(self.path)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-        )
+        command = [sys.executable, "-I", "-S", "-c", _KEEPER, str(self.path)]
+        self._keeper = start_child(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def remove(self) -> None:
         """Now."""

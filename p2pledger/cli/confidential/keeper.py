@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, HostOption, PortOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, HostOption, MetricsOption, PortOption
 from p2pledger.cli.output import command
 
 
@@ -24,6 +24,7 @@ def serve(
         Path | None, typer.Option("--store", metavar="DIR", help="Its files; by default in keepers/ of the directory.")
     ] = None,
     quota: Annotated[int, typer.Option("--quota", min=10, help="The requests of one account in a minute.")] = 1_200,
+    metrics: MetricsOption = "",
 ) -> None:
     """Run a keeper's service for all pools of its registers, until Ctrl-C or SIGTERM.
 
@@ -33,12 +34,11 @@ def serve(
     Example: p2pledger confidential serve CSDC --port 7435
     """
     import logging
-    import signal
 
     import trio
 
-    from p2pledger.cli.shared.services import until_signal
     from p2pledger.client.access.remote import Remote
+    from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.keeper import service
 
@@ -50,9 +50,10 @@ def serve(
     settings = service.Settings(account, keypairs, folder, host, port, address, quota, bool(own_node), remote.ahead_ms)
 
     async def run() -> None:
-        async with remote.connect("" if own_node else keeper, own_node) as client, until_signal() as nursery:
-            print(f"The keeper's service is at {await nursery.start(service.serve, client, settings)}", flush=True)
+        async with remote.connect("" if own_node else keeper, own_node) as client, trio.open_nursery() as nursery:
+            published = await nursery.start(service.serve, client, settings, runner.probe)
+            print(f"The keeper's service is at {published}", flush=True)
+            runner.started()
 
-    logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s", level=logging.INFO)
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)
-    trio.run(run)
+    runner = Runner("keeper", metrics)
+    runner.run(run, logging.INFO)

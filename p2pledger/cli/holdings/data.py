@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, MetricsOption
 from p2pledger.cli.output import command, counted, emit, say, table
 from p2pledger.cli.shared.index_options import (
     AssetOption,
@@ -96,6 +96,7 @@ def export(
     take_over: Annotated[
         bool, typer.Option("--take-over", help="With --follow: replace the export of another node.")
     ] = False,
+    metrics: MetricsOption = "",
 ) -> None:
     """Export ledger tables, in one file per 1,000 blocks. Existing files are skipped.
 
@@ -141,10 +142,10 @@ def export(
             **({"every_s": every_s} if every_s else {}),
         }
         start = partial(following.follow, folder, out, names, hold=not no_hold, take_over=take_over, **settings)
-        report(start, as_json=as_json)
+        report(start, folder, metrics, as_json=as_json)
         return
-    if every_s or once or no_hold or take_over or re.match(r"\w+://", str(out)):
-        raise InvalidInput("--every, --once, --no-hold, --take-over and s3:// need --follow", code="usage")
+    if every_s or once or no_hold or take_over or metrics or re.match(r"\w+://", str(out)):
+        raise InvalidInput("--every, --once, --no-hold, --take-over, --metrics and s3:// need --follow", code="usage")
     if proofs and tables != [TABLES["register"]]:
         hint = "Export the table ledger too: 'p2pledger verify --export' checks the other tables against it"
         raise InvalidInput("--proofs applies only to the table register", hint=hint, code="usage")

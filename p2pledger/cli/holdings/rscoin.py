@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, NodeOption, Target
+from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, MetricsOption, NodeOption, Target
 from p2pledger.cli.output import Column, command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
 from p2pledger.primitives.errors import InvalidInput
@@ -335,16 +335,18 @@ def mintette(
     ] = "",
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
+    metrics: MetricsOption = "",
 ) -> None:
-    """Run a mintette until Ctrl-C. It prints the address by which the central bank names it.
+    """Run a mintette until Ctrl-C or SIGTERM. It prints the address by which the central bank names it.
 
     \b
     Example: p2pledger money rscoin mintette CNY@PBOC mintette-1 --port 7501
     """
-    import trio
+    import signal
 
     from p2pledger.client.access.remote import Remote, issuer_of
     from p2pledger.client.api.ledger import Ledger
+    from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.market.rscoin import scheme_id
     from p2pledger.services.rscoin.committee import address_text
     from p2pledger.services.rscoin.party import KEY_PREFIX, asset_named, key_named
@@ -352,6 +354,7 @@ def mintette(
 
     def announce(address: MintetteAddress) -> None:
         print(address_text(address), flush=True)
+        runner.started()
 
     async def run() -> None:
         async with Remote(directory).connect("", node) as client:
@@ -359,6 +362,9 @@ def mintette(
             money = asset_named(names, asset)
             bank = KEY_PREFIX + bank_key if bank_key else (await issuer_of(client, money) or b"").hex()
             scheme, key = scheme_id(client.genesis.network_id, money), await key_named(client, names, bank)
-        await serve(folder, scheme, key, host, port, announce)
+        await serve(folder, scheme, key, host, port, announce, probe=runner.probe)
 
-    trio.run(run)
+    runner = Runner("mintette", metrics)
+    runner.run(run)
+    if runner.stopped_by is signal.SIGINT:
+        raise KeyboardInterrupt  # Its exit code for Ctrl-C is 130.

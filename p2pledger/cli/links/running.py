@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
-from p2pledger.cli.links.shared import DEFAULT_LINKED, DirectoriesOption, pairs_of, with_ledgers
-from p2pledger.cli.options import DevSeedOption, JsonOption, ReadyFdOption
+from p2pledger.cli.links.shared import DEFAULT_LINKED, DirectoriesOption, pairs_of
+from p2pledger.cli.options import DevSeedOption, JsonOption, MetricsOption, ReadyFdOption
 from p2pledger.cli.output import command, emit, say, table
-
-if TYPE_CHECKING:
-    from p2pledger.services.relay.linked import LinkedLedgers
 
 _FolderOption = Annotated[Path, typer.Option("--directory", "-d", help="The directory of both networks.")]
 
@@ -132,6 +129,7 @@ def relay(
     ] = None,
     directories: DirectoriesOption = None,
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="Log all relayed work.")] = False,
+    metrics: MetricsOption = "",
 ) -> None:
     """Relay votes, validator sets and checkpoints between linked ledgers until Ctrl-C.
 
@@ -141,18 +139,26 @@ def relay(
     Example: p2pledger link relay -d securities -d cash --by broker-1
     """
     import logging
+    from collections import Counter
 
-    from p2pledger.cli.shared.services import until_signal
+    import trio
+
+    from p2pledger.engine.server.runner import Runner
+    from p2pledger.services.relay.linked import connect_linked
+    from p2pledger.services.relay.relayer import report_relayer
 
     payers = by[0] if by and len(by) == 1 and "=" not in by[0] else pairs_of("--by", by, "WHO, or LEDGER=WHO")
-    logging.basicConfig(format="%(asctime)s %(message)s")
-    logging.getLogger("p2pledger.relay").setLevel(logging.INFO if verbose else logging.WARNING)
+    runner, done = Runner("relay", metrics), Counter[str]()
 
-    async def work(linked: LinkedLedgers) -> None:
-        relayer = await linked.relayer(payers)
-        async with until_signal() as nursery:
+    async def run() -> None:
+        nonlocal done
+        async with connect_linked(*directories or [DEFAULT_LINKED]) as linked, trio.open_nursery() as nursery:
+            relayer = await linked.relayer(payers)
             await nursery.start(relayer.run)
+            done = relayer.done
+            report_relayer(relayer, runner.probe)
             say(f"Relaying between {' and '.join(linked.ledgers)}. Ctrl-C ends it.")
-        say(f"relayed {', '.join(f'{kind}: {count:,}' for kind, count in relayer.done.items()) or 'nothing'}")
+            runner.started()
 
-    with_ledgers(directories, work)
+    runner.run(run, logging.INFO if verbose else logging.WARNING, "%(asctime)s %(message)s")
+    say(f"relayed {', '.join(f'{kind}: {count:,}' for kind, count in done.items()) or 'nothing'}")

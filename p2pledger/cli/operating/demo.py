@@ -144,20 +144,22 @@ def _run(work: Callable[[], Awaitable[_T]]) -> _T:
 
     import trio
 
+    from p2pledger.engine.server.runner import receive_signals
+
     reports: list[_T] = []
     heard: list[int] = []
+    working = trio.CancelScope()
 
     async def run() -> None:
-        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGHUP) as signals:
-            async with trio.open_nursery() as nursery:
+        def end_at(number: int) -> None:
+            heard.append(number)
+            working.cancel()
 
-                async def hear() -> None:
-                    heard.append(await anext(signals))
-                    nursery.cancel_scope.cancel()
-
-                nursery.start_soon(hear)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(receive_signals, (signal.SIGTERM, signal.SIGHUP), end_at)
+            with working:
                 reports.append(await work())
-                nursery.cancel_scope.cancel()
+            nursery.cancel_scope.cancel()
 
     trio.run(run)
     if not reports:

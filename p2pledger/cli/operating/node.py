@@ -10,7 +10,7 @@ import typer
 
 from p2pledger.cli.operating.genesis import write_new
 from p2pledger.cli.operating.keys import ModuleOption, TokenOption, token_of
-from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, InstitutionOption, JsonOption, MetricsOption
 from p2pledger.cli.output import command, emit, listing, say
 from p2pledger.cli.shared.risks import warn
 
@@ -51,9 +51,7 @@ def init(
         typer.Option("--register", metavar="CODE", help="A register that the member keeps; may be repeated."),
     ] = None,
     region: Annotated[str, typer.Option("--region", help="The region in which the node runs.")] = "",
-    metrics: Annotated[
-        str, typer.Option("--metrics", metavar="HOST:PORT", help="Serve /health and /metrics at this address.")
-    ] = "",
+    metrics: MetricsOption = "",
     index: Annotated[
         bool, typer.Option("--index", help="Keep a history index, which past queries, reports and the explorer need.")
     ] = False,
@@ -170,8 +168,11 @@ def join(
 def run(
     verify: Annotated[bool, typer.Option("--verify", help="First check all stored blocks, as 'verify' does.")] = False,
     directory: InstitutionOption = DEFAULT_DIRECTORY,
+    metrics: MetricsOption = "",
 ) -> None:
     """Run the node until Ctrl-C or SIGTERM. It reports its progress, and anything that it is waiting for."""
+    from dataclasses import replace
+
     from p2pledger.client.access.institution import Institution
     from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
@@ -189,7 +190,7 @@ def run(
     config = load_config(folder)
     for sentence in config.unused():
         warn(f"config.json: {sentence}")
-    run_in_foreground(config, say)
+    run_in_foreground(replace(config, metrics=metrics or config.metrics), say)
 
 
 @app.command()

@@ -6,7 +6,15 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, HostOption, NodeOption, PortOption
+from p2pledger.cli.options import (
+    DEFAULT_DIRECTORY,
+    Common,
+    DirectoryOption,
+    HostOption,
+    MetricsOption,
+    NodeOption,
+    PortOption,
+)
 from p2pledger.cli.output import command, emit, say
 
 __all__ = ["app"]
@@ -43,6 +51,7 @@ def web(
     ] = None,
     directory: DirectoryOption = DEFAULT_DIRECTORY,
     node: NodeOption = "",
+    metrics: MetricsOption = "",
 ) -> None:
     """Serve the explorer and the HTTP API.
 
@@ -58,11 +67,11 @@ def web(
 
     require_installed()
     import os
-    import signal
     import threading
 
     import trio
 
+    from p2pledger.engine.server.runner import Runner
     from p2pledger.services.web.guard import Reach
     from p2pledger.services.web.serving import give_way, serve
 
@@ -71,23 +80,21 @@ def web(
     reach = Reach.of(names or (), prefix, proxies or (), members_only=members_only)
     folder = folder_of(directory, node)
 
-    async def ended() -> None:
-        with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:
-            async for _ in signals:
-                # A reader who takes nothing any more would keep it for ever.
-                threading.Thread(target=_leave, daemon=True).start()
-                return
+    runner, ended = Runner("web", metrics), trio.Event()
 
-    def _leave() -> None:
-        threading.Event().wait(_LEAVE_WITHIN_S)
-        os._exit(0)
+    def stop() -> None:
+        ended.set()
+        leaving = threading.Timer(_LEAVE_WITHIN_S, os._exit, [0])  # A reader who takes nothing would keep it for ever.
+        leaving.daemon = True
+        leaving.start()
 
     def listening(address: str) -> None:
         say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
+        runner.on_stop = stop
+        runner.started()
 
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # As a node does: a closed terminal, or log rotation.
     give_way()
-    trio.run(serve, folder, listening_on(host, port), listening, ended, reach)
+    runner.run(lambda: serve(folder, listening_on(host, port), listening, ended.wait, reach, runner.probe))
 
 
 @app.command()

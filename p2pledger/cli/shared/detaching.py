@@ -13,7 +13,7 @@ from typing import Any
 import trio
 
 from p2pledger.cli.output import root_cause, say
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -21,15 +21,8 @@ from p2pledger.primitives.text.parsers import parse_json
 def start_detached(arguments: Sequence[str], log: Path) -> None:
     """Run a command with ``--ready-fd`` in a session of its own, and wait for its report. Raise the error in that."""
     ready_read, ready_write = os.pipe()
-    with log.open("ab") as output:
-        process = subprocess.Popen(
-            module_command("p2pledger", *arguments, "--ready-fd", str(ready_write)),
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            pass_fds=(ready_write,),
-            start_new_session=True,
-        )
+    command = module_command("p2pledger", *arguments, "--ready-fd", str(ready_write))
+    process = start_child(command, log, stdin=subprocess.DEVNULL, pass_fds=(ready_write,))
     os.close(ready_write)
     try:
         with os.fdopen(ready_read, "rb") as pipe:

@@ -36,6 +36,7 @@ def check_current(folder: Path, past: Past) -> None:
     import trio
 
     from p2pledger.client.api.client import Client
+    from p2pledger.cluster.index_folder import places_of
     from p2pledger.engine.directory.config import KEY_FILE, load_config, load_keypair
     from p2pledger.engine.rpc.failover import PATIENCE_S, SILENCE_S
     from p2pledger.engine.rpc.staleness import StaleAnswer
@@ -43,7 +44,6 @@ def check_current(folder: Path, past: Past) -> None:
     from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.responses.freshness import Staleness
-    from p2pledger.services.web.node_session import places_of
 
     config, keypair = load_config(folder), load_keypair(folder)
 

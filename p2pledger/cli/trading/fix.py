@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, PortOption
+from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, MetricsOption, PortOption
 from p2pledger.cli.output import command, say
 
 
@@ -72,6 +72,7 @@ def password() -> None:
 @command
 def serve(
     config: Annotated[Path, typer.Argument(metavar="CONFIG", help="The configuration, or a venue file.")],
+    metrics: MetricsOption = "",
 ) -> None:
     """Run the gateway: orders, market data, trade capture, allocation and drop copy.
 
@@ -81,11 +82,10 @@ def serve(
     Example: p2pledger fix serve gateway/gateway.toml
     """
     import logging
-    import signal
 
     import trio
 
-    from p2pledger.cli.shared.services import until_signal
+    from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.text.display import visible
     from p2pledger.services.fix.gateway import server
     from p2pledger.services.venues.gateway import served_config
@@ -95,13 +95,13 @@ def serve(
         say(visible(f"not served, because their keys are not here: {', '.join(absent)}"))
 
     async def run() -> None:
-        async with until_signal() as nursery:
-            address = f"{settings.host}:{await nursery.start(server.serve, settings)}"
+        async with trio.open_nursery() as nursery:
+            address = f"{settings.host}:{await nursery.start(server.serve, settings, runner.probe)}"
             print(f"The FIX gateway is listening on {address}{' with TLS' if settings.tls else ''}", flush=True)
+            runner.started()
 
-    logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s", level=logging.INFO)
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # As a node does: a closed terminal, or log rotation.
-    trio.run(run)
+    runner = Runner("fix", metrics)
+    runner.run(run, logging.INFO)
 
 
 @command
@@ -126,18 +126,16 @@ def echo(
     """
     from tempfile import TemporaryDirectory
 
-    import trio
-
-    from p2pledger.cli.shared.services import until_signal
+    from p2pledger.engine.server.runner import Runner
     from p2pledger.services.fix.acceptor import Acceptor, listen
     from p2pledger.services.fix.echo import echo_sessions
     from p2pledger.services.fix.store import Store
 
-    async def serve(acceptor: Acceptor) -> None:
+    async def serve() -> None:
+        acceptor = Acceptor(echo_sessions(store, dictionaries), authenticate=None)
         listeners = await listen("127.0.0.1", port)
-        async with until_signal() as nursery:
-            nursery.start_soon(acceptor.serve, listeners)
-            print(f"FIX echo is listening on 127.0.0.1:{listeners[0].socket.getsockname()[1]}", flush=True)
+        print(f"FIX echo is listening on 127.0.0.1:{listeners[0].socket.getsockname()[1]}", flush=True)
+        await acceptor.serve(listeners)
 
     with TemporaryDirectory(prefix="p2pledger-fix-echo-") as directory, Store(Path(directory)) as store:
-        trio.run(serve, Acceptor(echo_sessions(store, dictionaries), authenticate=None))
+        Runner("echo").run(serve, log_format="%(message)s")

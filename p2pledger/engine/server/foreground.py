@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-import signal
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -13,7 +12,7 @@ import trio
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.server.process import prepare_process
-from p2pledger.engine.server.running import RunningServer
+from p2pledger.engine.server.runner import Runner
 from p2pledger.engine.server.serve import serve
 
 __all__ = ["run_in_foreground"]
@@ -52,19 +51,12 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
             say(line if line.isprintable() else repr(line))
 
     async def run() -> None:
-        server: RunningServer | None = None
+        async with trio.open_nursery() as nursery:
+            server = await nursery.start(partial(serve, config, echo=echo, probe=runner.probe))
+            runner.on_stop = server.stop
+            runner.started()
 
-        async def stop_at_signal() -> None:
-            async for _ in signals:
-                nursery.cancel_scope.cancel() if server is None else server.stop()
-
-        with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(stop_at_signal)
-                async with trio.open_nursery() as serving:
-                    server = await serving.start(partial(serve, config, echo=echo))
-                nursery.cancel_scope.cancel()
-
+    runner = Runner("node")  # The node opens its monitoring address itself, once it has locked its directory.
     prepare_process()
     gc.freeze()  # Nothing that is imported is garbage.
-    trio.run(run)
+    runner.run(run)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from typing import Final
 
 import trio
@@ -14,17 +15,24 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health, PeerHealth
 from p2pledger.engine.server.heartbeat import Heartbeat, Silence
+from p2pledger.engine.server.monitoring import Status
 from p2pledger.engine.server.readiness import AGREEING, hears_enough
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 
 __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
 _NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
+_NOT_READY: Final = ("waiting", "connecting", "catching_up", "stalled")
+"""In the other states a node gives current answers, although it may need its operator."""
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
 _WATCH_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
 """How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
+
+
+def node_status(health: Health) -> Status:
+    return Status(health.state, health.sentence, health.state not in _NOT_READY, health.is_healthy, asdict(health))
 
 
 class Monitor:

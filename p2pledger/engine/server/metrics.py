@@ -1,45 +1,35 @@
-"""``/health`` and ``/metrics`` over HTTP, the latter in the text format 0.0.4 of Prometheus.
-
-The node's own loop answers, so a node that hangs does not look healthy. Nothing here tells of accounts or trades.
-"""
+"""The metrics of a node. Nothing here tells of accounts or trades."""
 
 from __future__ import annotations
 
-import json
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
-from functools import partial
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-import h11
 import trio
 
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.ledger.state_size import TableSize
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.node.proposal_counts import OUTCOMES
 from p2pledger.engine.server.attendance import Attendance
-from p2pledger.engine.server.health import STATES, Health
+from p2pledger.engine.server.endpoints import serve_probe, serving_probe
+from p2pledger.engine.server.health import STATES, Health, node_status
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, label_set
 from p2pledger.engine.server.resources import memory
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.primitives.chain.blocks import Header
-from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["Sample", "exposition", "serve_metrics"]
 
-_MOST_CONNECTIONS: Final = 16
-_MOST_REQUEST_BYTES: Final = 8_192
-_PATIENCE_S: Final = 5.0
 _CLEARED_S: Final = 0.1
 """Between two looks for a cleared stop. The port must be free before the node has started again."""
-_HEALTHY_HELP: Final = "1 while the node is voting or following."
 _STOP_HELP: Final = "1 while a safety stop keeps the node from starting."
 
 
@@ -63,25 +53,20 @@ class Sample:
     row_names: Mapping[tuple[Table, int], str] = field(default_factory=dict)
 
 
-def _add(
-    lines: list[str], name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_"
-) -> None:
-    name = prefix + name
-    lines.extend((f"# HELP {name} {about}", f"# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}"))
-    rows = values if isinstance(values, Mapping) else {"": values}
-    lines.extend(f"{name}{labels} {value}" for labels, value in rows.items())
-
-
 def exposition(sample: Sample) -> str:
-    """All metrics. A name that ends in ``_total`` is a counter since the start of the process."""
+    """Return a node's metrics in the text format 0.0.4 of Prometheus."""
+    add_sample(metrics := Metrics(), sample)
+    return str(metrics)
+
+
+def add_sample(metrics: Metrics, sample: Sample) -> None:
     health, status, stats, header = sample.health, sample.status, sample.stats, sample.header
-    lines: list[str] = []
-    add = partial(_add, lines)
-    who = _labels(name=status.name, network=header.network_id.hex(), engine=status.engine)
+    add = metrics.add
+    metrics.add_process(health.is_healthy, sample.logged, stats.cpu_s, stats.rss_mib)
+    who = label_set(name=status.name, network=header.network_id.hex(), engine=status.engine)
     add("node_info", "Name, network and engine of the node.", {who: 1})
-    add("healthy", _HEALTHY_HELP, int(health.is_healthy))
     add("safety_stop", _STOP_HELP, 0)
-    add("state", "1 for the node's current state.", {_labels(state=one): int(one == health.state) for one in STATES})
+    add("state", "1 for the node's current state.", {label_set(state=one): int(one == health.state) for one in STATES})
     if health.signer:
         add("signer_available", "1 while its external signer answers in time.", int(health.signer == "available"))
     add("final_height", "Height of its newest final block.", health.height)
@@ -95,9 +80,9 @@ def exposition(sample: Sample) -> str:
     add("epoch", "Present epoch.", health.epoch)
     add("rules_version", "Rules version of its newest final block.", header.protocol_version)
     peers = [({"peer": peer.name, "key": peer.key[:16]}, peer) for peer in health.connected]
-    rules = {_labels(**who, release=peer.release): peer.rules for who, peer in peers}
+    rules = {label_set(**who, release=peer.release): peer.rules for who, peer in peers}
     add("peer_rules_version", "Newest rules version that each connected node can run.", rules)
-    offsets = {_labels(**who): ms / 1_000 for who, peer in peers if (ms := peer.clock_offset_ms) is not None}
+    offsets = {label_set(**who): ms / 1_000 for who, peer in peers if (ms := peer.clock_offset_ms) is not None}
     add("peer_clock_offset_seconds", "Each connected node's clock minus this node's.", offsets)
     skew = {} if health.clock_skew_ms is None else {"": health.clock_skew_ms / 1_000}
     add("clock_skew_seconds", "This node's clock minus the median of the other validators' clocks.", skew)
@@ -107,17 +92,17 @@ def exposition(sample: Sample) -> str:
     add(
         "validator_unheard",
         "1 for each validator that is not connected, or silent.",
-        {_labels(validator=name): 1 for name in health.unheard},
+        {label_set(validator=name): 1 for name in health.unheard},
     )
     turns = {
-        _labels(validator=line.name, key=line.key.hex()[:16], outcome=outcome): getattr(line, outcome)
+        label_set(validator=line.name, key=line.key.hex()[:16], outcome=outcome): getattr(line, outcome)
         for line in sample.attendance
         for outcome in OUTCOMES
     }
     add("proposals_total", "Leader slots of each validator by outcome, as this node saw them.", turns)
     if sample.scrubbed is not None:
         scrubbed, kinds = sample.scrubbed, [damage.kind for damage in sample.scrubbed.findings]
-        damaged = {_labels(kind=kind): kinds.count(kind) for kind in DAMAGE_KINDS}
+        damaged = {label_set(kind=kind): kinds.count(kind) for kind in DAMAGE_KINDS}
         add("damaged", "Damage on its disk that it could not repair; 64 at most.", damaged)
         add("repaired_total", "Damage on its disk that it has repaired.", scrubbed.repaired)
         first = min((one.height for one in scrubbed.findings if one.kind in ("block", "snapshot")), default=0)
@@ -128,7 +113,7 @@ def exposition(sample: Sample) -> str:
         add("index_height", "Height of its index; 0 if that cannot be read.", sample.index_height)
     if sample.export_height is not None:
         add("export_height", "Height of the slowest export that holds its blocks.", sample.export_height)
-    sessions = {_labels(kind="node"): status.validators_connected, _labels(kind="client"): status.clients_connected}
+    sessions = {label_set(kind="node"): status.validators_connected, label_set(kind="client"): status.clients_connected}
     add("sessions", "Open sessions.", sessions)
     add("mempool_bytes", "Transactions that are in no batch yet.", status.mempool_bytes)
     add("held_batches", "Batches that are not final yet.", status.held_batches)
@@ -142,8 +127,6 @@ def exposition(sample: Sample) -> str:
     add("received_bytes_total", "Bytes received in sessions.", stats.bytes_in)
     add("sent_bytes_total", "Bytes sent in sessions.", stats.bytes_out)
     add("commits_total", "Groups of records synced to the disk.", stats.commits)
-    levels = {_labels(level=level): sample.logged.get(level, 0) for level in ("warning", "error")}
-    add("log_lines_total", "Warnings and errors logged.", levels)
     sizes = {_table_labels(size, sample.row_names): size for size in sample.tables}
     add("state_rows", "Rows of the state.", {labels: size.rows for labels, size in sizes.items()})
     add(
@@ -157,101 +140,33 @@ def exposition(sample: Sample) -> str:
     with suppress(OSError):
         add("disk_free_bytes", "Free space on the disk of its directory.", shutil.disk_usage(sample.directory).free)
         add("chain_bytes", "Size of chain.db.", (sample.directory / "chain.db").stat().st_size)
-    add("cpu_seconds_total", "Processor time used.", stats.cpu_s, "process_")
-    add("resident_memory_bytes", "Resident memory.", round(stats.rss_mib * 2**20), "process_")
-    return "\n".join(lines) + "\n"
 
 
 def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> str:
     table = size.table.name.lower()
     if size.kind is None:
-        return _labels(table=table)
-    return _labels(table=table, kind=str(size.kind), row=names.get((size.table, size.kind), ""))
-
-
-def _labels(**labels: str) -> str:
-    escapes = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
-    return "{" + ",".join(f'{name}="{value.translate(escapes)}"' for name, value in labels.items()) + "}"
+        return label_set(table=table)
+    return label_set(table=table, kind=str(size.kind), row=names.get((size.table, size.kind), ""))
 
 
 async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
     """Answers until it is cancelled, one request a connection. InvalidInput ``cannot_listen``."""
 
-    def health() -> dict[str, object]:
-        told = sample().health
-        return {"ok": told.is_healthy, **asdict(told)}
+    async def check() -> Status:
+        return node_status(sample().health)
 
-    await _serve(address, lambda: exposition(sample()), health, task_status=task_status)
+    (probe := Probe("node")).watch(check, lambda metrics: add_sample(metrics, sample()))
+    await serve_probe(address, probe, task_status=task_status)
 
 
 async def report_stop(config: ServerConfig) -> None:
     """Answer at the address of a node's metrics for as long as a safety stop keeps that node from starting."""
-    lines: list[str] = []
-    _add(lines, "healthy", _HEALTHY_HELP, 0)
-    _add(lines, "safety_stop", _STOP_HELP, 1)
-    health = {"ok": False, "state": "stopped", "sentence": stop_in_force(config.directory)}
-    async with trio.open_nursery() as nursery:
-        await nursery.start(_serve, config.metrics, lambda: "\n".join(lines) + "\n", lambda: health)
+    status = Status("stopped", stop_in_force(config.directory) or "")
+
+    async def check() -> Status:
+        return status
+
+    (probe := Probe("node")).watch(check, lambda metrics: metrics.add("safety_stop", _STOP_HELP, 1))
+    async with serving_probe(config.metrics, probe):
         while stop_in_force(config.directory):  # noqa: ASYNC110
             await trio.sleep(_CLEARED_S)
-        nursery.cancel_scope.cancel()
-
-
-async def _serve(
-    address: str,
-    metrics: Callable[[], str],
-    health: Callable[[], Mapping[str, object]],
-    *,
-    task_status: trio.TaskStatus[None],
-) -> None:
-    host, port = host_and_port(address)
-    try:
-        listeners = await trio.open_tcp_listeners(port, host=host)
-    except OSError as error:
-        why, hint = error.strerror or str(error), "Change the setting metrics in config.json"
-        raise InvalidInput(f"cannot listen on {address}", why=why, hint=hint, code="cannot_listen") from None
-    places = trio.Semaphore(_MOST_CONNECTIONS)
-
-    async def answer(stream: trio.SocketStream) -> None:
-        with stream.socket, trio.move_on_after(_PATIENCE_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
-            await _answer(stream, metrics, health)
-        places.release()
-
-    async def accept(listener: trio.SocketListener) -> None:
-        with listener.socket:
-            while True:
-                await places.acquire()  # Further callers wait in the kernel's queue.
-                try:
-                    nursery.start_soon(answer, await listener.accept())
-                except OSError:  # No file descriptor is left.
-                    places.release()
-                    await trio.sleep(0.1)
-
-    async with trio.open_nursery() as nursery:
-        for listener in listeners:
-            nursery.start_soon(accept, listener)
-        task_status.started()
-
-
-async def _answer(
-    stream: trio.SocketStream, metrics: Callable[[], str], health: Callable[[], Mapping[str, object]]
-) -> None:
-    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_MOST_REQUEST_BYTES)
-    while (request := connection.next_event()) is h11.NEED_DATA:
-        connection.receive_data(await stream.receive_some(_MOST_REQUEST_BYTES))
-    if not isinstance(request, h11.Request):
-        return
-    code, kind, text = 404, "text/plain", "The endpoints are /health and /metrics.\n"
-    path = request.target.partition(b"?")[0]
-    if request.method not in (b"GET", b"HEAD"):
-        code = 405
-    elif path == b"/metrics":
-        code, kind, text = 200, "text/plain; version=0.0.4; charset=utf-8", metrics()
-    elif path == b"/health":
-        told = health()
-        code, kind = 200 if told["ok"] else 503, "application/json"
-        text = json.dumps({"schema": "p2pledger.health/1", **told}) + "\n"
-    body = text.encode()
-    headers = {"content-type": kind, "content-length": str(len(body)), "connection": "close", "allow": "GET, HEAD"}
-    head = connection.send(h11.Response(status_code=code, headers=list(headers.items())))
-    await stream.send_all(head if request.method == b"HEAD" else head + body)

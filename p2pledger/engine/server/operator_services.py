@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from dataclasses import asdict
+from functools import partial
 from typing import Final
 
 import trio
@@ -13,8 +14,9 @@ from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
-from p2pledger.engine.server.health import Monitor
+from p2pledger.engine.server.health import Monitor, node_status
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.usage_log import log_usage
@@ -83,42 +85,52 @@ class Attendant:
     def _answer(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
 
-    async def start(self, nursery: trio.Nursery, server: RunningServer) -> None:
-        """Start the heartbeat, the log of memory and disk, and what the settings ask for."""
+    async def start(self, nursery: trio.Nursery, server: RunningServer, probe: Probe | None = None) -> None:
+        """Start the heartbeat, the log of memory and disk, and what the settings ask for.
+
+        The owner of ``probe`` serves it. Without one, the attendant opens the metrics address itself.
+        """
         server.health = self._monitor.health
         nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.steady_ms)
         nursery.start_soon(self._monitor.watch)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
         if self._config.metrics:
-            from p2pledger.engine.server.metrics import Sample, serve_metrics  # Other nodes start sooner without HTTP.
-
-            def sample() -> Sample:
-                peer, monitor, directory = self._peer, self._monitor, self._config.directory
-                node = peer.node
-                header, logged = node.final_block.header, monitor.logged
-                faults = node.faults_contained, node.application.has_parked_tasks(node.final_version)
-                health, tables = monitor.health(), tuple(table_sizes(node.final_version))
-                return Sample(
-                    health,
-                    peer.status(),
-                    server.stats(),
-                    header,
-                    logged,
-                    directory,
-                    *faults,
-                    tables,
-                    attendance=self._attendance(),
-                    scrubbed=self._scrubber.progress,
-                    index_height=self._index_height,
-                    export_height=self._export_height,
-                    row_names=node.application.row_names,
-                )
-
             await nursery.start(self._watch_followers)
-            await nursery.start(serve_metrics, self._config.metrics, sample)
+        if probe is None:
+            probe = Probe("node")
+            if self._config.metrics:
+                from p2pledger.engine.server.endpoints import serve_probe
+
+                await nursery.start(serve_probe, self._config.metrics, probe)
+        probe.watch(self._check, partial(self._measure, server))
         if self._exchange.asks:
             nursery.start_soon(self._exchange.run, server.set_peers)
             nursery.start_soon(self._log_changes)
+
+    async def _check(self) -> Status:
+        return node_status(self._monitor.health())
+
+    def _measure(self, server: RunningServer, metrics: Metrics) -> None:
+        from p2pledger.engine.server.metrics import Sample, add_sample  # Other nodes start sooner without HTTP.
+
+        node = self._peer.node
+        sample = Sample(
+            self._monitor.health(),
+            self._peer.status(),
+            server.stats(),
+            node.final_block.header,
+            self._monitor.logged,
+            self._config.directory,
+            node.faults_contained,
+            node.application.has_parked_tasks(node.final_version),
+            tuple(table_sizes(node.final_version)),
+            attendance=self._attendance(),
+            scrubbed=self._scrubber.progress,
+            index_height=self._index_height,
+            export_height=self._export_height,
+            row_names=node.application.row_names,
+        )
+        add_sample(metrics, sample)
 
     async def _watch_followers(self, task_status: trio.TaskStatus[None]) -> None:
         """Read how far the index and the exports are. A scrape must not make the node's loop wait for their files."""

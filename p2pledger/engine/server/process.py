@@ -26,6 +26,7 @@ from p2pledger.engine.directory.config import ServerConfig, load_config, write_c
 from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
 from p2pledger.engine.server.huge_pages import collapse_heap
 from p2pledger.engine.server.open_files import raise_open_files
+from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals
 from p2pledger.primitives.errors import P2PLedgerError, leaves
 
 __all__ = ["SWITCH_S", "main"]
@@ -57,24 +58,20 @@ def prepare_process() -> None:
 
 async def _run(config: ServerConfig, reporter: Reporter, control: int | None, is_closed: bool) -> None:
     orders = None if control is None else trio.lowlevel.FdStream(control)
+    stop, parent = trio.Event(), os.getppid()
+
+    def handle(number: signal.Signals) -> None:
+        # SIGUSR1 comes when the *thread* that started us ends; only a new parent means that the process is gone.
+        if number != signal.SIGUSR1 or os.getppid() != parent:
+            stop.set()
+
     async with trio.open_nursery() as nursery:
         # Before the node starts, so that a signal at any time ends it in good order.
-        stop = trio.Event()
-        await nursery.start(_hear_signals, stop, control is not None)
+        await nursery.start(receive_signals, (*STOP_SIGNALS, signal.SIGUSR1), handle)
+        if control is not None:
+            _ask_for_death_signal()
         await run_by_orders(config, reporter, orders, stop, is_closed=is_closed)
         nursery.cancel_scope.cancel()
-
-
-async def _hear_signals(stop: trio.Event, has_parent: bool, *, task_status: trio.TaskStatus[None]) -> None:
-    with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, signal.SIGUSR1) as signals:
-        if has_parent:
-            _ask_for_death_signal()
-        task_status.started()
-        parent = os.getppid()
-        async for number in signals:
-            # SIGUSR1 comes when the *thread* that started us ends; only a new parent means that the process is gone.
-            if number != signal.SIGUSR1 or os.getppid() != parent:
-                stop.set()
 
 
 def _ask_for_death_signal() -> None:

@@ -17,6 +17,7 @@ from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
+from p2pledger.engine.server.monitoring import resident_mib
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
@@ -188,7 +189,7 @@ class RunningServer:
             height=self._peer.final_height,
             sessions=self._sessions.open_count,
             cpu_s=round(usage.ru_utime + usage.ru_stime, 3),
-            rss_mib=round(_resident_mib(), 1),
+            rss_mib=round(resident_mib(), 1),
             bytes_in=counters.bytes_in,
             bytes_out=counters.bytes_out,
             frames_in=counters.frames_in,
@@ -199,12 +200,3 @@ class RunningServer:
             commits=self._driver.commits,
             votes=self.votes,
         )
-
-
-def _resident_mib() -> float:
-    try:
-        with open("/proc/self/statm", encoding="ascii") as file:
-            return int(file.read().split()[1]) * resource.getpagesize() / 1_048_576
-    except OSError:
-        # Not Linux: the largest it has been, in KiB there.
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1_024

@@ -49,6 +49,7 @@ from p2pledger.engine.server.archive import StoreArchive, recovery_of
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.monitoring import Probe
 from p2pledger.engine.server.operator_services import Attendant
 from p2pledger.engine.server.pruning import Pruner, in_background
 from p2pledger.engine.server.readiness import Readiness
@@ -105,6 +106,7 @@ async def serve(
     unix_time: Callable[[], float] | None = None,
     echo: LogLine | None = None,
     awaits_peers: bool = False,
+    probe: Probe | None = None,
     task_status: trio.TaskStatus[RunningServer] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run a node until ``RunningServer.stop``, which ``task_status`` hands out as soon as it listens.
@@ -112,7 +114,7 @@ async def serve(
     NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
     store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
     ``application`` is by default the securities market. ``awaits_peers``: its peers will be written to its
-    configuration after it listens, so a start that needs a repair waits for them.
+    configuration after it listens, so a start that needs a repair waits for them. ``probe`` gets its status.
     """
     log = config.directory / LOG_FILE
     try:
@@ -124,12 +126,13 @@ async def serve(
         journal.listeners.append(echo)
     try:
         clock = Clock() if unix_time is None else Clock(unix_time)
+        probe = probe or Probe("node")
         opening = (with_contacts(config), journal, clock, or_default(application), make_peer)
-        async with opened_node(*opening, awaits_peers=awaits_peers) as node:
+        async with opened_node(*opening, awaits_peers=awaits_peers, probe=probe) as node:
             # From here on the contacts change, and the attendant says whom to call.
             with closing(Poller()) as poller:
                 await replace(node, config=replace(config, listen_port=node.config.listen_port)).run(
-                    poller, task_status
+                    poller, probe, task_status
                 )
     except BaseExceptionGroup as group:
         # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
@@ -178,7 +181,7 @@ class OpenNode:
     tracer: Tracer | None
     signer: WatchedSigner | None
 
-    async def run(self, poller: Poller, task_status: trio.TaskStatus[RunningServer]) -> None:
+    async def run(self, poller: Poller, probe: Probe, task_status: trio.TaskStatus[RunningServer]) -> None:
         """Listens, and steps the peer until somebody stops it or it has to stop; then hangs up."""
         journal, genesis, peer, tracer = self.journal, self.genesis, self.peer, self.tracer
         readiness, ready = Readiness(genesis, self.keypair.public_key, self._is_alone, self.config.degree), trio.Event()
@@ -294,7 +297,7 @@ class OpenNode:
                     first = sources.addresses()
                     sources.addresses = lambda: running.peer_addresses or first
                 if attendant is not None:
-                    await attendant.start(nursery, running)
+                    await attendant.start(nursery, running, probe)
                 task_status.started(running)
                 await driver.run()
             except NodeStopped as stop:
@@ -390,9 +393,10 @@ async def opened_node(
     make_peer: MakePeer | None,
     *,
     awaits_peers: bool = False,
+    probe: Probe | None = None,
 ) -> AsyncIterator[OpenNode]:
     """The node of a directory, with everything that was final when it last ended. Damage is repaired on the way."""
-    opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers)
+    opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers, probe)
     async with AsyncExitStack() as stack:
         try:
             node = await stack.enter_async_context(opening())
@@ -411,6 +415,7 @@ async def _opened_node(
     application: Application[Any],
     make_peer: MakePeer | None,
     awaits_peers: bool,
+    probe: Probe | None,
 ) -> AsyncIterator[OpenNode]:
     require_no_stop(config.directory)
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
@@ -429,6 +434,10 @@ async def _opened_node(
         opened.push_async_callback(stop_signers, [keypair])
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal, has_peers))
+        if probe and config.metrics:  # Before the replay, which may be long: the node is alive meanwhile.
+            from p2pledger.engine.server.endpoints import serving_probe  # Other nodes start sooner without HTTP.
+
+            await opened.enter_async_context(serving_probe(config.metrics, probe))
         signer = None
         if keypair.is_external:
             from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.

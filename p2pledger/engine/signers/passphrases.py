@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import os
+import signal
 import sys
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from getpass import getpass
 from pathlib import Path
 from typing import Final
@@ -44,12 +48,22 @@ def from_file(path: Path) -> str:
     raise BadConfiguration("the passphrase file cannot be used", where=str(path), why=why, code="no_passphrase")
 
 
+@contextmanager
+def _interruptible() -> Iterator[None]:
+    """Let Ctrl-C end a prompt. A service leaves signals to its event loop, which the prompt blocks."""
+    with ExitStack() as stack:
+        if threading.current_thread() is threading.main_thread():
+            stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        yield
+
+
 def typed(key_file: Path, prompt: str = "Passphrase") -> str:
     """Prompt without echo. Raises BadConfiguration ``no_passphrase`` without a terminal, so no service hangs."""
     why = "there is no terminal to prompt on"
     if sys.stdin is not None and sys.stdin.isatty():
         try:
-            return getpass(f"{prompt} for {key_file}: ")
+            with _interruptible():
+                return getpass(f"{prompt} for {key_file}: ")
         except (EOFError, UnicodeDecodeError):
             why = "no text was typed"
     hint = f"Set {FILE_VARIABLE} or {VARIABLE}"

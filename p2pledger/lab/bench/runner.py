@@ -11,7 +11,7 @@ from contextlib import suppress
 from threading import Event, Timer
 from typing import Any, Final
 
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -37,9 +37,7 @@ def fresh_run(
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
         command = module_command("p2pledger.lab.bench.worker")
-    process = subprocess.Popen(
-        list(command), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
-    )
+    process = start_child(command)
     assert process.stdin is not None
     assert process.stdout is not None
     overdue = Event()
@@ -56,7 +54,7 @@ def fresh_run(
         alarm.start()
     try:
         with suppress(BrokenPipeError), process.stdin:  # A process that has ended is reported below.
-            json.dump({"kind": kind, "plan": dict(plan)}, process.stdin)
+            process.stdin.write(json.dumps({"kind": kind, "plan": dict(plan)}).encode())
         values: dict[str, Any] | None = None
         for line in process.stdout:
             told = json.loads(line)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -12,7 +11,7 @@ import trio
 
 from p2pledger.engine.application import BlockSignal
 from p2pledger.engine.directory.config import KEY_FILE
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import end_child, module_command, open_child
 from p2pledger.engine.signers.encrypted import environment_for
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -51,9 +50,7 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
     """One process, from its start to its end; why it has ended."""
     command = module_command("p2pledger.market.index", str(directory))
     try:
-        process = await trio.lowlevel.open_process(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment_for(directory / KEY_FILE)
-        )
+        process = await open_child(command, env=environment_for(directory / KEY_FILE), start_new_session=False)
     except OSError as error:
         return f"it cannot be started: {error.strerror or error}"
     assert process.stdout is not None
@@ -77,8 +74,7 @@ async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: 
                         log("warning", "index_note", (("sentence", said["note"]),))
             nursery.cancel_scope.cancel()
     finally:
-        with trio.CancelScope(shield=True):
-            await _end(process)
+        await end_child(process, _PATIENCE_S)
     return sentence
 
 
@@ -97,16 +93,3 @@ def _object_in(line: bytes) -> dict[str, Any]:
     except ValueError:
         said = None
     return said if isinstance(said, dict) else {"note": line.decode("utf-8", "replace")}
-
-
-async def _end(process: trio.Process) -> None:
-    """The end of its input ends it."""
-    assert process.stdin is not None
-    assert process.stdout is not None
-    await process.stdin.aclose()
-    with trio.move_on_after(_PATIENCE_S):
-        await process.wait()
-    if process.poll() is None:
-        process.kill()
-        await process.wait()
-    await process.stdout.aclose()

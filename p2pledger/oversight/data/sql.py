@@ -19,7 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.oversight.data.columns import Column, Kind
 from p2pledger.oversight.data.packages import require_packages
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -135,9 +135,7 @@ class Session:
 
 
 def _start_worker() -> subprocess.Popen[bytes]:
-    """In a session of its own: Ctrl-C reaches only this process, which ends the worker."""
-    command = module_command("p2pledger.oversight.data.sql_worker")
-    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+    return start_child(module_command("p2pledger.oversight.data.sql_worker"))
 
 
 def _resident_mib(process: int) -> float:

@@ -105,6 +105,11 @@ class Distributor:
         self._retries: dict[bytes, tuple[float, float]] = {}
         """For each step that has failed: the time of its next attempt, and the pause before it."""
 
+    @property
+    def failing_steps(self) -> int:
+        """The collections, distributions and redemptions whose last attempt has failed, and that are still tried."""
+        return sum(trio.current_time() < retry_at + _MAX_RETRY_S for retry_at, _ in self._retries.values())
+
     async def run_once(self) -> None:
         """Do what can be done now."""
         if self._db.execute("SELECT 1 FROM outbox WHERE id NOT IN (SELECT id FROM attempts)").fetchone():

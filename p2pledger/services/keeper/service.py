@@ -29,6 +29,7 @@ from p2pledger.client.confidential.reading import Policies, local_seeds
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, LocalEnd, Session, open_session
 from p2pledger.engine.network.transport.callers import Callers
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, ledger_faults, serving
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault, leaves
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import ReplacePoolKey, pooled_asset
@@ -69,7 +70,11 @@ class Settings:
 
 
 async def serve(
-    client: Client, settings: Settings, *, task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED
+    client: Client,
+    settings: Settings,
+    probe: Probe | None = None,
+    *,
+    task_status: trio.TaskStatus[str] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run until cancelled. It reports its address once it has caught up and published that.
 
@@ -99,6 +104,8 @@ async def serve(
                 nursery.start_soon(service.work)
                 nursery.start_soon(service.distribute)
                 await nursery.start(partial(trio.serve_listeners, service.accept, listeners))
+                if probe is not None:
+                    probe.watch(service.check, service.measure)
                 task_status.started(address)
         except* P2PLedgerError as errors:
             failure = leaves(errors)[0]
@@ -122,6 +129,29 @@ class _Service:
         self._minute = 0.0
         self._published: set[bytes] = set()
         self._retry_at: dict[bytes, float] = {}
+        self._distributor = Distributor(keeper)
+        self._fault = ""
+        """Why the register could not follow the ledger at the last attempt."""
+        self._answered = 0
+
+    async def check(self) -> Status:
+        faults = await ledger_faults({"the ledger": self._keeper.client.final_height})
+        if faults or self._fault:
+            return blocked(*faults.values(), self._fault)
+        pools = self._keeper.register.pools
+        hidden = [asset_text(asset) for asset in pools if asset in self._retry_at]
+        return serving(
+            "" if pools else "this account keeps no pool",
+            f"wallets cannot find the pool of {', '.join(hidden)}" if hidden else "",
+        )
+
+    def measure(self, metrics: Metrics) -> None:
+        register, failing = self._keeper.register, self._distributor.failing_steps
+        metrics.add("keeper_height", "Height that its register has reached.", register.height)
+        metrics.add("keeper_pools", "Pools that it keeps.", len(register.pools))
+        metrics.add("keeper_sessions", "Open sessions of wallets.", self._sessions.total())
+        metrics.add("keeper_requests_total", "Requests of wallets that it has carried out.", self._answered)
+        metrics.add("keeper_failing_payouts", "Steps of income and redemptions whose last attempt failed.", failing)
 
     async def publish(self) -> None:
         """Put the address into each pool once, and a key if the pool has none of this keeper's."""
@@ -147,22 +177,24 @@ class _Service:
                     _LOG.warning(taken, asset_text(pool.asset), self._settings.store)
                 _LOG.info("serving the pool of %s at %s", asset_text(pool.asset), address)
             self._published.add(pool.asset)
+            self._retry_at.pop(pool.asset, None)
 
     async def work(self) -> None:
         while True:
             await trio.sleep(_TICK_S)
             try:
                 await self.publish()
+                self._fault = ""
             except ConnectionLost:
                 await self._keeper.client.reconnect()
             except P2PLedgerError as error:
+                self._fault = error.what
                 _LOG.warning("%s", error)
                 await trio.sleep(_RETRY_S)
 
     async def distribute(self) -> None:
-        distributor = Distributor(self._keeper)
         while True:
-            await distributor.run_once()
+            await self._distributor.run_once()
             await trio.sleep(_TICK_S)
 
     async def accept(self, stream: trio.SocketStream) -> None:
@@ -218,6 +250,7 @@ class _Service:
                         busy = KeeperRefused("the keeper cannot use the ledger now", why=error.what, code="busy")
                         session.send(messages.encode_response(busy))
                         return
+                    self._answered += 1
                     session.send(messages.encode_response(response))
 
     async def _authenticate(self, account: bytes, key: bytes) -> None:

@@ -36,6 +36,7 @@ from p2pledger.engine.ledger.proofs import parse
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.fetch import fetch_certified
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation, Transaction
@@ -75,6 +76,7 @@ _MIN_PAUSE_S: Final = 0.05
 _MAX_PAUSE_S: Final = 2.0
 _MAX_REFUSED_PAUSE_S: Final = 60.0
 """Longest pause after refusals, each of which costs a fee."""
+_KINDS: Final = ("votes", "refusals", "validator sets", "checkpoints", "forks")
 _LOST_RACE: Final = (Reason.REPLAYED_PROOF, Reason.ALREADY_VOTED)
 
 
@@ -88,6 +90,7 @@ class Relayer:
     def __init__(self, ledgers: Mapping[str, Ledger], payers: Mapping[str, str]) -> None:
         self._ledgers, self._payers = ledgers, payers
         self.done: Counter[str] = Counter()
+        self._directions: list[_Direction] = []
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Relay until cancelled, or until one of the ledgers is closed.
@@ -104,12 +107,41 @@ class Relayer:
                 _Sender(name, ledger, *await ledger.signing((), payer=self._payers[name]))
                 for name, ledger in self._ledgers.items()
             ]
+        self._directions = [_Direction(source, target, self.done) for source, target in permutations(senders, 2)]
         task_status.started()
         async with trio.open_nursery() as nursery:
             for sender in senders:
                 nursery.start_soon(end_with, sender.client)
-            for source, target in permutations(senders, 2):
-                nursery.start_soon(_Direction(source, target, self.done).run)
+            for direction in self._directions:
+                nursery.start_soon(direction.run)
+
+
+def report_relayer(relayer: Relayer, probe: Probe) -> None:
+    """Give a probe the status and the metrics of a relayer. A link that a vote has closed needs no relaying."""
+
+    def linked() -> list[tuple[_Direction, LedgerLinkLine]]:
+        return [(each, each.link) for each in relayer._directions if each.link and each.link.status != "closed"]
+
+    async def check() -> Status:
+        reads = {name: ledger.client.final_height for name, ledger in relayer._ledgers.items()}
+        if faults := await ledger_faults(reads):
+            return blocked(*faults.values())
+        return serving(*(each.obstacle for each, _ in linked())) if linked() else serving("the ledgers have no link")
+
+    def measure(metrics: Metrics) -> None:
+        links = {label_set(**each.ends): link for each, link in linked()}
+        live = {labels: int(link.status == "live") for labels, link in links.items()}
+        metrics.add("link_live", "1 while the target accepts proofs of the source.", live)
+        ends = {labels: link.trusted_until_ms / 1_000 for labels, link in links.items()}
+        metrics.add("link_expiry_timestamp_seconds", "End of the link's trust period.", ends)
+        periods = {labels: link.trust_period_s for labels, link in links.items()}
+        metrics.add("link_trust_period_seconds", "Length of the link's trust period.", periods)
+        earmarks = {labels: link.open for labels, link in links.items()}
+        metrics.add("link_open_earmarks", "Unfinished earmarks on the target.", earmarks)
+        done = {label_set(kind=kind.replace(" ", "_")): relayer.done[kind] for kind in _KINDS}
+        metrics.add("relayed_total", "Work that the ledgers have accepted.", done)
+
+    probe.watch(check, measure)
 
 
 class _Sender:
@@ -151,7 +183,7 @@ class _Direction:
 
     def __init__(self, source: _Sender, target: _Sender, done: Counter[str]) -> None:
         self._source, self._target, self._done = source, target, done
-        self._link: LedgerLinkLine | None = None
+        self.link: LedgerLinkLine | None = None
         self._link_due_s = -inf
         self._checkpoint_ms = 0
         self._expiry_due_s, self._expiry_pause_s = -inf, 0.0
@@ -160,7 +192,8 @@ class _Direction:
         """Headers that the target has accepted, by height, until the source's chain has reached them."""
         self._checked = b""
         self._refusals: list[Outcome] = []
-        self._obstacle = ""
+        self._gist = self.obstacle = ""
+        self.ends = {"source": source.name, "target": target.name}
 
     async def run(self) -> None:
         pause_s = 0.0
@@ -219,16 +252,16 @@ class _Direction:
         return heights
 
     def _why_closed(self) -> str:
-        if self._link is None:
+        if self.link is None:
             return f"{self._target.name} has no link to {self._source.name}"
-        return "" if self._link.status == "live" else f"the link is {self._link.status}; a vote can renew it"
+        return "" if self.link.status == "live" else f"the link is {self.link.status}; a vote can renew it"
 
     async def _read_link(self) -> LedgerLinkLine | None:
         """Return the link if it is live."""
         lines = (await links_of(self._target.client)).statement.lines
-        self._link = next((line for line in lines if line.ledger == self._source.hash), None)
+        self.link = next((line for line in lines if line.ledger == self._source.hash), None)
         self._link_due_s = trio.current_time() + _REFRESH_S
-        return None if self._why_closed() else self._link
+        return None if self._why_closed() else self.link
 
     async def _maintain_link(self) -> None:
         if (link := await self._read_link()) is None:
@@ -249,7 +282,7 @@ class _Direction:
                 self._checkpoint_ms = now_ms
 
     async def _prove_validators(self, epoch: int) -> None:
-        while self._link is not None and not self._why_closed() and (known := max(1, self._link.epoch)) < epoch:
+        while self.link is not None and not self._why_closed() and (known := max(1, self.link.epoch)) < epoch:
             turns = map(Turn.decode, (await self._source.client.turns(known + 1)).turns[: epoch - known])
             proofs = [RelayValidators(self._source.hash, *turn.values()) for turn in turns]
             self._count("validator sets", await self._target.send(proofs))
@@ -343,9 +376,10 @@ class _Direction:
     def _warn(self, obstacle: str) -> None:
         """Log an obstacle once, although its details change from round to round."""
         gist = "".join(letter for letter in obstacle if not letter.isdigit())
-        if gist != self._obstacle and obstacle:
-            _log.warning("%s -> %s: %s", self._source.name, self._target.name, obstacle)
-        self._obstacle = gist
+        self.obstacle = obstacle and f"{self._source.name} -> {self._target.name}: {obstacle}"
+        if gist != self._gist and obstacle:
+            _log.warning("%s", self.obstacle)
+        self._gist = gist
 
 
 def with_witness(refusal: RefuseTrade, witness: bytes, answer: ProofsAnswer, proof: bytes) -> RefuseTrade:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.services.rscoin.committee import address_of
 from p2pledger.services.rscoin.protocol import RscoinFailed
 
@@ -19,7 +19,7 @@ class LocalMintettes:
 
     def __init__(self, folder: Path, scheme: bytes, bank_key: bytes) -> None:
         self._folder, self._keys = folder, (scheme.hex(), bank_key.hex())
-        self.processes: dict[int, subprocess.Popen[str]] = {}
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.addresses: dict[int, str] = {}
 
     async def start(self, *numbers: int, cheats: bool = False) -> list[str]:
@@ -33,12 +33,12 @@ class LocalMintettes:
                 str(port),
                 "cheats" if cheats else "honest",
             )
-            self.processes[number] = _spawn(module_command("p2pledger.services.rscoin", *arguments))
+            self.processes[number] = start_child(module_command("p2pledger.services.rscoin", *arguments))
         for number in numbers:
             output = self.processes[number].stdout
             assert output is not None
             await trio.lowlevel.wait_readable(output)
-            if not (line := output.readline().strip()):
+            if not (line := output.readline().decode().strip()):
                 raise RscoinFailed(f"mintette {number} did not start", code="mintette_failed")
             self.addresses[number] = line
         return [self.addresses[number] for number in numbers]
@@ -48,10 +48,6 @@ class LocalMintettes:
         if (process := self.processes.pop(number, None)) is not None:
             with process:
                 process.kill()
-
-
-def _spawn(command: list[str]) -> subprocess.Popen[str]:
-    return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
 
 
 @contextmanager

@@ -163,6 +163,11 @@ class Mintette:
     def _has_voted_on(self, identifiers: list[bytes]) -> bool:
         return not self._spent.isdisjoint(identifiers)
 
+    @property
+    def fullness(self) -> float:
+        """The used share of the period's capacity. At 1 the mintette refuses payments."""
+        return max(self._log_bytes / self.period.max_log_bytes, self._load / OPEN_LOAD)
+
     def _closed(self) -> Refusal | None:
         if self.is_sealed:
             return Refusal.SEALED

@@ -17,6 +17,7 @@ from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import OBSERVER, CannotConnect, Identity, LocalEnd, Refused, open_session
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Callers
 from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESSIONS
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, serving
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.rscoin import SHARD_SIZE, MintetteAddress
@@ -49,6 +50,20 @@ class Service:
             raise InvalidInput("the folder belongs to a mintette of another money or network", code="wrong_scheme")
         self._mintette = stored and kind(journal.keypair, *stored)
         self._upload = bytearray()
+        self._requests = self._refusals = 0
+
+    async def check(self) -> Status:
+        """It is always ready, since the bank must reach it to open a period."""
+        if (mintette := self._mintette) is None or mintette.is_sealed:
+            return serving("it has no open period: the central bank must open or resume one")
+        return serving("its period is full: the central bank must close it" if mintette.fullness >= 1 else "")
+
+    def measure(self, metrics: Metrics) -> None:
+        mintette = self._mintette
+        metrics.add("mintette_period", "Number of its period, or 0.", mintette.period.number if mintette else 0)
+        metrics.add("mintette_full_ratio", "Used share of the period's capacity.", mintette.fullness if mintette else 0)
+        metrics.add("mintette_requests_total", "Requests answered.", self._requests)
+        metrics.add("mintette_refusals_total", "Requests refused as a whole.", self._refusals)
 
     def respond(self, caller: bytes, payload: bytes) -> bytes:
         try:
@@ -57,6 +72,8 @@ class Service:
             answer = Answer(Reply(Refusal.MALFORMED))
         if answer.entry:
             self._journal.append(answer.entry)
+        self._requests += 1
+        self._refusals += answer.reply.refusal is not None
         return encoded(answer.reply)
 
     def _answer(self, caller: bytes, request: Request) -> Answer:
@@ -98,6 +115,7 @@ async def serve(
     port: int,
     ready: Callable[[MintetteAddress], None],
     kind: type[Mintette] = Mintette,
+    probe: Probe | None = None,
 ) -> None:
     """Run a mintette until it is cancelled. Raises StorageFailed if its disk fails."""
     with locked(folder, "a mintette"), closing(Journal(folder)) as journal:
@@ -146,5 +164,7 @@ async def serve(
             raise InvalidInput("the mintette cannot listen", where=f"{host}:{port}", why=why, code="no_port") from None
         async with trio.open_nursery() as nursery:
             await nursery.start(trio.serve_listeners, converse, listeners)
+            if probe is not None:
+                probe.watch(service.check, service.measure)
             ready(MintetteAddress(journal.keypair.public_key, host, listeners[0].socket.getsockname()[1]))
         raise StorageFailed("the mintette cannot write its log", where=str(folder), why=str(failures[0]))

@@ -6,11 +6,9 @@
 from __future__ import annotations
 
 import gc
-import os
 import signal
 import socket
 import sys
-import threading
 from pathlib import Path
 
 if __name__ == "__main__":
@@ -18,20 +16,16 @@ if __name__ == "__main__":
 
 import trio
 
+from p2pledger.engine.server.children import end_with_parent
 from p2pledger.services.web.serving import give_way, serve
 
 __all__ = ["main"]
 
 
-def _end_with_input() -> None:
-    os.read(sys.stdin.fileno(), 1)
-    os._exit(0)
-
-
 def main() -> None:
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     give_way()
-    threading.Thread(target=_end_with_input, daemon=True).start()
+    end_with_parent()
     trio.run(serve, Path(sys.argv[1]), socket.socket(fileno=int(sys.argv[2])), lambda address: None, trio.sleep_forever)
 
 

@@ -16,6 +16,7 @@ import re
 import socket
 import struct
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from email.utils import formatdate
@@ -28,6 +29,7 @@ import h11
 import trio
 from starlette.types import ASGIApp, Message, Scope
 
+from p2pledger.engine.server.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web.problems import Problematic, response_to
 
@@ -54,14 +56,28 @@ _ABSOLUTE_TARGET: Final = re.compile(rb"https?://([^/?@]+)(?:/|(?=\?)|$)(.*)", r
 _log: Final = logging.getLogger("p2pledger.web")
 
 
+class Traffic:
+    """The open connections of a server, and its responses by the first digit of their status."""
+
+    def __init__(self) -> None:
+        self.connections: set[_Connection] = set()
+        self.responses = Counter[int]()
+
+    def measure(self, metrics: Metrics) -> None:
+        metrics.add("web_connections", "Open HTTP connections.", len(self.connections))
+        responses = {label_set(status=f"{digit}xx"): self.responses[digit] for digit in range(2, 6)}
+        metrics.add("web_responses_total", "HTTP responses by the class of their status.", responses)
+
+
 async def serve_http(
     app: ASGIApp,
     listener: socket.socket,
     ended: Callable[[], Awaitable[None]],
     is_proxy: Callable[[str], bool] = lambda address: False,
+    traffic: Traffic | None = None,
 ) -> None:
     """Serve until ``ended`` returns, then give open requests three seconds. Closes the listener."""
-    server = _Server(app, is_proxy)
+    server = _Server(app, is_proxy, traffic or Traffic())
     async with trio.open_nursery() as connections:
         with trio.socket.from_stdlib_socket(listener) as listening:
             async with trio.open_nursery() as accepting:
@@ -76,9 +92,9 @@ async def serve_http(
 
 
 class _Server:
-    def __init__(self, app: ASGIApp, is_proxy: Callable[[str], bool]) -> None:
+    def __init__(self, app: ASGIApp, is_proxy: Callable[[str], bool], traffic: Traffic) -> None:
         self.app, self.is_proxy = app, is_proxy
-        self.connections: set[_Connection] = set()
+        self.connections, self.responses = traffic.connections, traffic.responses
         self.is_stopping = False
 
     async def accept(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
@@ -90,6 +106,7 @@ class _Server:
                 await trio.sleep(0.1)
                 continue
             if len(self.connections) >= MAX_CONNECTIONS and not self._drop_slowest():
+                self.responses[5] += 1
                 with stream.socket, suppress(OSError):
                     await stream.socket.send(_busy())  # The buffer of a new socket takes it at once.
                 continue
@@ -330,6 +347,7 @@ class _Connection:
         if message["type"] == "http.response.start":
             with suppress(P2PLedgerError):
                 self._parse_body()
+            self._server.responses[message["status"] // 100] += 1
             headers = list(map(tuple, message["headers"]))
             is_whole = self._http.their_state not in (h11.SEND_BODY, h11.ERROR)
             if not is_whole or self._is_refused or self._server.is_stopping:

@@ -7,7 +7,6 @@ need the extra ``api``.
 from __future__ import annotations
 
 import socket
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from importlib.util import find_spec
@@ -17,7 +16,7 @@ from typing import Final
 import trio
 
 from p2pledger.cluster.index_folder import folder_of
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import end_child, module_command, open_child
 from p2pledger.primitives.errors import InvalidInput
 
 __all__ = ["address_in", "explorer_beside", "folder_of", "is_installed", "listening_on", "require_installed"]
@@ -85,21 +84,10 @@ async def _keep(folder: Path, listener: socket.socket, log: Path) -> None:
     command = module_command("p2pledger.services.web", str(folder), str(listener.fileno()))
     while True:
         await trio.lowlevel.wait_readable(listener)
-        with suppress(OSError), log.open("ab") as output:  # Whatever becomes of the explorer, the cluster goes on.
-            process = await trio.lowlevel.open_process(
-                command,
-                stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
-                pass_fds=(listener.fileno(),),
-                start_new_session=True,  # Ctrl-C is for who started it, and it gets a priority of its own.
-            )
-            assert process.stdin is not None
+        with suppress(OSError):  # Whatever becomes of the explorer, the cluster goes on.
+            process = await open_child(command, log, pass_fds=(listener.fileno(),))
             try:
                 await process.wait()
             finally:
-                process.kill()  # It only writes drafts, each whole or not at all.
-                with trio.CancelScope(shield=True):
-                    await process.stdin.aclose()
-                    await process.wait()
+                await end_child(process)  # It only writes drafts, each whole or not at all.
         await trio.sleep(_PAUSE_S)

@@ -14,14 +14,14 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.directory import ClusterState
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Outcome, Place
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.index import Index, index_of
 from p2pledger.client.api.outbox import Kept
+from p2pledger.cluster.index_folder import places_of
 from p2pledger.cluster.node_health import NO_ANSWER
-from p2pledger.engine.directory.config import ServerConfig, load_config, load_genesis, load_keypair
+from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction
@@ -49,14 +49,6 @@ class FinalBlock:
     height: int
     block_id: bytes
     time_ms: int
-
-
-def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
-    """Return the present address of a local node. A cluster's node takes a new port at each start."""
-    port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
-    if state is not None:
-        port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
-    return [Place(config.listen_host, port, key)] if port else []
 
 
 class Desk:

@@ -11,9 +11,10 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine.server.monitoring import Probe, Status, blocked, serving
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.services.web.app import application
-from p2pledger.services.web.connections import serve_http
+from p2pledger.services.web.connections import Traffic, serve_http
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.freshness import Watch
 from p2pledger.services.web.guard import Reach
@@ -38,6 +39,7 @@ async def serve(
     listening: Callable[[str], None],
     ended: Callable[[], Awaitable[None]],
     reach: Reach | None = None,
+    probe: Probe | None = None,
 ) -> None:
     """``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns."""
     reach = reach or Reach()
@@ -56,13 +58,19 @@ async def serve(
         await ended()
         live.end()
 
+    async def check() -> Status:
+        return serving() if (mark := await live.mark()) is None else blocked(str(mark))
+
+    traffic = Traffic()
+    if probe is not None:
+        probe.watch(check, traffic.measure)
     host, port = listener.getsockname()[:2]
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(live.run)
             nursery.start_soon(desk.run)
             listening(f"http://{f'[{host}]' if ':' in host else host}:{port}{reach.prefix}")
-            await serve_http(app, listener, trigger, reach.is_proxy)
+            await serve_http(app, listener, trigger, reach.is_proxy, traffic)
             nursery.cancel_scope.cancel()
     finally:
         shelf.close()

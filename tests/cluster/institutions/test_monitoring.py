@@ -77,6 +77,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
                     os.kill(pid, signal.SIGSTOP)
                 eventually(lambda: get(market, "A", "/health")[0] == 503)
                 metrics = get(market, "A", "/metrics")[1]
+                probed = [get(market, "A", path)[0] for path in ("/live", "/ready")]
                 status, doctor = (
                     market.tried("A", "node", "status", "--no-compare"),
                     market.tried("A", "doctor", "--json"),
@@ -89,6 +90,7 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
             finally:
                 for pid in pids:
                     os.kill(pid, signal.SIGCONT)
+    assert probed == [200, 503]
     assert (status.code, status.data.splitlines()[0]) == (
         1,
         "A is connecting: it hears from too few validators; missing: B",
@@ -99,7 +101,10 @@ def test_a_hung_quorum_and_a_safety_stop_show_everywhere(market: Market) -> None
     assert regions["advice"] == "A, B should set region in the node's config.json, and restart the node"
     samples = samples_of(metrics)
     assert (samples["p2pledger_healthy",], samples["p2pledger_validator_unheard", ("validator", "B")]) == (0, 1)
-    for name, selector in re.findall(r"(p2pledger_\w+)(?:\{(.*?)\})?", RULES):
+    # A node that has started cannot show the state "starting". test_services.py covers the other services.
+    of_nodes = RULES.partition("- name: p2pledger-services")[0].replace(',state="starting"', "")
+    of_nodes = of_nodes.replace("p2pledger_signer_available", "")  # Only with an external signer.
+    for name, selector in re.findall(r"(p2pledger_\w+)(?:\{(.*?)\})?", of_nodes):
         labels = [
             (label, one) for label, values in re.findall(r'(\w+)=~?"(.*?)"', selector) for one in values.split("|")
         ]

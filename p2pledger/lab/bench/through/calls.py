@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import end_child, module_command, open_child
 from p2pledger.lab.load.generator import Outcome
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.errors import P2PLedgerError
@@ -93,9 +93,9 @@ class Calls:
 @asynccontextmanager
 async def serving(log: Path, *words: str) -> AsyncIterator[tuple[int, int]]:
     """Run a command of this package that listens on loopback. Yield its process id and its port."""
-    with log.open("wb") as output:
-        command = module_command("p2pledger", *words)
-        process = await trio.lowlevel.open_process(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    await trio.Path(log).write_bytes(b"")
+    command = module_command("p2pledger", *words)
+    process = await open_child(command, log, stdin=subprocess.DEVNULL, start_new_session=False)
     try:
         deadline_s = trio.current_time() + _START_WITHIN_S
         while True:
@@ -110,8 +110,4 @@ async def serving(log: Path, *words: str) -> AsyncIterator[tuple[int, int]]:
         yield process.pid, int(found[1])
     finally:
         process.terminate()
-        with trio.move_on_after(_STOP_WITHIN_S, shield=True):
-            await process.wait()
-        process.kill()
-        with trio.CancelScope(shield=True):
-            await process.wait()
+        await end_child(process, _STOP_WITHIN_S)

@@ -9,10 +9,8 @@ restart it skips the trades on which its ledger has voted. The process ends when
 from __future__ import annotations
 
 import logging
-import os
 import subprocess
 import sys
-import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -24,7 +22,7 @@ import trio
 
 from p2pledger.client.api.client import ConnectionLost, TimedOut
 from p2pledger.engine.rpc.staleness import StaleAnswer
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import end_child, end_with_parent, module_command, open_child
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.cross_ledger import CrossTerms
@@ -61,10 +59,7 @@ class Worker:
     async def start(self) -> None:
         """Return when the process is connected, or has ended."""
         command = module_command("p2pledger.lab.bench.two_ledgers.worker", str(self._directory), self.role)
-        with self.log.open("ab") as log:
-            self.process = await trio.lowlevel.open_process(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log
-            )
+        self.process = await open_child(command, self.log, stdout=subprocess.PIPE, start_new_session=False)
         assert self.process.stdout is not None
         await self.process.stdout.receive_some()
 
@@ -73,12 +68,7 @@ class Worker:
         return self.log.read_bytes().strip().rpartition(b"\n")[2].decode(errors="replace")
 
     async def kill(self) -> None:
-        with trio.CancelScope(shield=True):
-            self.process.kill()
-            await self.process.wait()
-            for pipe in (self.process.stdin, self.process.stdout):
-                assert pipe is not None
-                await pipe.aclose()
+        await end_child(self.process)
 
 
 async def _act(linked: LinkedLedgers, on: str, orders: Sequence[Order]) -> None:
@@ -115,12 +105,7 @@ async def _run(directory: Path, role: str) -> None:
             await trio.sleep(_POLL_S)
 
 
-def _end_with_parent() -> None:
-    sys.stdin.buffer.read()
-    os._exit(0)
-
-
 if __name__ == "__main__":
     logging.basicConfig(format="%(asctime)s %(message)s")
-    threading.Thread(target=_end_with_parent, daemon=True).start()
+    end_with_parent()
     trio.run(_run, Path(sys.argv[1]), sys.argv[2])

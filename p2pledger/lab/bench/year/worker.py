@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 import pickle
-import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
-from p2pledger.engine.server.children import module_command
+from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 
 
@@ -28,9 +27,7 @@ class Worker(Generic[_Object]):
     """The process ends with ``close``, or when this one is gone."""
 
     def __init__(self, kind: Callable[[Path], _Object], directory: Path) -> None:
-        self._process = subprocess.Popen(
-            module_command(__name__), stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
-        )
+        self._process = start_child(module_command(__name__))
         self._is_busy = False
         try:
             self._ask((kind, directory))

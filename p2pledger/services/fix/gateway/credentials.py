@@ -6,6 +6,8 @@ import re
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 from ipaddress import ip_address
+from math import inf
+from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -37,6 +39,14 @@ def admits(session: SessionConfig, given: Credentials) -> bool:
     except CryptoError:
         return False
     return is_right and session.username in ("", given.username)
+
+
+def expiry_of(path: Path) -> float:
+    """Return the Unix time at which the first certificate of a PEM file expires; infinity if it shows none."""
+    try:
+        return min(each.not_valid_after_utc for each in x509.load_pem_x509_certificates(path.read_bytes())).timestamp()
+    except (OSError, ValueError):  # OpenSSL reads more kinds of PEM blocks.
+        return inf
 
 
 def self_signed(*hosts: str, days: int = 825) -> tuple[bytes, bytes]:

@@ -7,9 +7,11 @@ again without harm to the others. Meanwhile its requests wait in the store.
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Final
 
@@ -23,12 +25,13 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import HOST
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, NodeRefused, Place
 from p2pledger.client.api.index import index_of
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
 from p2pledger.services.fix.gateway.config import Config, LedgerConfig
-from p2pledger.services.fix.gateway.credentials import admits
+from p2pledger.services.fix.gateway.credentials import admits, expiry_of
 from p2pledger.services.fix.gateway.executions import begin_window
 from p2pledger.services.fix.gateway.fills import Fills
 from p2pledger.services.fix.gateway.following import Follower, followed_accounts
@@ -50,7 +53,9 @@ _SPARE_CONNECTIONS: Final = 256
 _log: Final = logging.getLogger("p2pledger.fix")
 
 
-async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) -> None:
+async def serve(
+    config: Config, probe: Probe | None = None, *, task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED
+) -> None:
     """Serve until cancelled, then log every session out. ``nursery.start`` returns the port.
 
     Raises BadConfiguration, the first tenant's error if none can ever start, or StorageFailed; perhaps in a group.
@@ -78,6 +83,8 @@ async def serve(config: Config, *, task_status: trio.TaskStatus[int] = trio.TASK
         async with trio.open_nursery() as nursery:
             try:
                 await _start(runners, nursery)
+                if probe is not None:
+                    _report(config, runners, probe)
                 task_status.started(listeners[0].socket.getsockname()[1])
                 try:
                     await acceptor.serve(listeners)
@@ -103,27 +110,65 @@ async def _start(runners: list[_Runner], nursery: trio.Nursery) -> None:
         _log.error("%s", failure)
 
 
+def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
+    """The gateway is ready while any tenant has the ledger. Certificates are read once, like those in use."""
+    files = (
+        {"certificate": config.tls.certificate, "client_authority": config.tls.client_authority} if config.tls else {}
+    )
+    expiries = {name: expiry_of(path) for name, path in files.items() if path}
+
+    async def check() -> Status:
+        faults = await ledger_faults({runner.where: runner.final_height for runner in runners})
+        if len(faults) == len(runners):
+            return blocked(*faults.values())
+        has_expired = expiries.get("certificate", inf) < time.time()
+        return serving(*faults.values(), "its TLS certificate has expired" if has_expired else "")
+
+    def measure(metrics: Metrics) -> None:
+        logged_on, waiting, received, sent = {}, {}, {}, {}
+        for tenant in (runner.tenant for runner in runners):
+            for name, session in tenant.sessions.items():
+                labels = label_set(session=name)
+                logged_on[labels], waiting[labels] = int(session.is_logged_on), tenant.records.backlog(name)[0]
+                received[labels], sent[labels] = session.next_in - 1, session.next_out - 1
+        metrics.add("fix_logged_on", "1 while the session is logged on.", logged_on)
+        metrics.add("fix_waiting_requests", "Requests that have no outcome from the ledger yet.", waiting)
+        metrics.add("fix_received_total", "Messages received since the sequence numbers were reset.", received)
+        metrics.add("fix_sent_total", "Messages sent since the sequence numbers were reset.", sent)
+        ends = {label_set(file=name): end_s for name, end_s in expiries.items()}
+        metrics.add("certificate_expiry_timestamp_seconds", "Earliest expiry in a file of TLS certificates.", ends)
+
+    probe.watch(check, measure)
+
+
 class _Runner:
     """Connects one tenant to the ledger, and runs its rounds and streams."""
 
     def __init__(self, config: Config, tenant: Tenant, intake: Intake, keypair: Keypair) -> None:
-        self._config, self._tenant, self._intake, self._keypair = config, tenant, intake, keypair
+        self._config, self.tenant, self._intake, self._keypair = config, tenant, intake, keypair
         self.scope = trio.CancelScope(shield=bool(tenant.abandoned_before))
         """With cancel on disconnect, the tenant works on after its sessions were logged out."""
-        self._where = f"tenant {tenant.config.comp_id}"
+        self.where = f"tenant {tenant.config.comp_id}"
         self.has_tried = trio.Event()
         self.failure: P2PLedgerError | None = None
+        self._client: Client | None = None
+
+    async def final_height(self) -> int:
+        """Ask through the tenant's own session."""
+        if self.failure is not None or self._client is None:
+            raise CannotConnect(self.failure.what if self.failure else "it has not started")
+        return await self._client.final_height()
 
     @property
     def is_hopeless(self) -> bool:
         """Whether it has failed, unless it has worked before and only lacks the ledger now."""
-        is_new = not self._tenant.records.is_claimed()
+        is_new = not self.tenant.records.is_claimed()
         return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
 
     async def finish(self) -> None:
         """Wait until the orders that cancel on disconnect have left their books."""
-        for name in self._tenant.abandoned_before if self.failure is None else ():
-            while self._tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
+        for name in self.tenant.abandoned_before if self.failure is None else ():
+            while self.tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
                 await trio.sleep(_MIN_PAUSE_S)
 
     async def run(self, starting: trio.Semaphore) -> None:
@@ -135,17 +180,17 @@ class _Runner:
             try:
                 async with AsyncExitStack() as resources:
                     async with starting:
-                        session = _connected(self._config.ledger, self._tenant.config.party, self._keypair)
+                        session = _connected(self._config.ledger, self.tenant.config.party, self._keypair)
                         market, accounts = await self._prepare(await resources.enter_async_context(session))
                     if self.failure is not None:
-                        _log.info("%s has started", self._where)
-                    self.failure = None
+                        _log.info("%s has started", self.where)
+                    self.failure, self._client = None, market.client
                     self.has_tried.set()
                     await self._work(market, accounts)
             except StorageFailed:
                 raise
             except P2PLedgerError as error:
-                error.where = ", ".join(filter(None, (self._where, error.where)))
+                error.where = ", ".join(filter(None, (self.where, error.where)))
                 if self.failure is not None and str(self.failure) != str(error):
                     _log.error("%s", error)
                 self.failure = error
@@ -154,7 +199,7 @@ class _Runner:
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
         """Check the configuration against the ledger. A new stream begins now, before any order is signed."""
-        tenant, records = self._tenant, self._tenant.records
+        tenant, records = self.tenant, self.tenant.records
         client.submitted_at_once = MAX_ROUND
         market = await Market.open(client, tenant.config, self._keypair)
         accounts = followed_accounts(tenant, market)
@@ -170,7 +215,7 @@ class _Runner:
         return market, accounts
 
     async def _work(self, market: Market, accounts: set[bytes]) -> None:
-        tenant, fills = self._tenant, Fills(market)
+        tenant, fills = self.tenant, Fills(market)
         async with trio.open_nursery() as nursery:
             for name in tenant.sessions:
                 rounds = Rounds(tenant, market, self._keypair, name, self._config.max_order_age_s)
@@ -182,7 +227,7 @@ class _Runner:
             works: list[Callable[[], Awaitable[None]]] = [Follower(tenant, market, fills, x).run for x in accounts]
             works += fills.refresh, partial(self._intake.market_data.publish, market)
             for work in works:
-                nursery.start_soon(_persist, work, market.client, self._where)
+                nursery.start_soon(_persist, work, market.client, self.where)
 
 
 async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: str) -> None:

@@ -1,0 +1,135 @@
+"""The status and the metrics of a service, in the form that all services share (docs/operating/monitoring.md).
+
+A service gives its ``Probe`` two functions. ``endpoints.py`` serves their results over HTTP, and ``runner.py`` passes
+the status on to systemd. Nothing is computed until somebody asks.
+"""
+
+from __future__ import annotations
+
+import resource
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import field
+from typing import Final
+
+import trio
+
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import P2PLedgerError
+
+_LEDGER_WITHIN_S: Final = 2.5
+_CHECK_WITHIN_S: Final = 3.0
+_ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """A service is ready if it can do its work, and healthy if it also needs no operator."""
+
+    state: str
+    sentence: str
+    is_ready: bool = False
+    is_healthy: bool = False
+    details: Mapping[str, object] = field(default_factory=dict)
+
+
+def serving(*faults: str) -> Status:
+    """Return the status of a service that is ready. Any fault that is not empty makes it ``degraded``."""
+    if sentence := "; ".join(filter(None, faults)):
+        return Status("degraded", sentence, is_ready=True)
+    return Status("serving", "it does its work", is_ready=True, is_healthy=True)
+
+
+def blocked(*faults: str) -> Status:
+    """Return the status of a service that lacks a node, an index or a store, and keeps trying."""
+    return Status("blocked", "; ".join(filter(None, faults)))
+
+
+async def ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, str]:
+    """Run these reads of a ledger at once. Return a sentence for each that no current node answers, by its name."""
+    faults = {name: f"{name}: no node answers" for name in reads}
+
+    async def read(name: str) -> None:
+        try:
+            with allow_stale() as marks:
+                await reads[name]()
+            faults[name] = f"{name}: {marks[-1]}" if marks else ""
+        except P2PLedgerError as error:
+            faults[name] = f"{name}: {error.what}"
+
+    with trio.move_on_after(_LEDGER_WITHIN_S):
+        async with trio.open_nursery() as nursery:
+            for name in reads:
+                nursery.start_soon(read, name)
+    return {name: fault for name, fault in faults.items() if fault}
+
+
+class Metrics:
+    """A page in the text format 0.0.4 of Prometheus. A name that ends in ``_total`` is a counter since the start."""
+
+    def __init__(self) -> None:
+        self._families: dict[str, str] = {}
+
+    def add(self, name: str, about: str, values: float | Mapping[str, float], prefix: str = "p2pledger_") -> None:
+        """Add a metric, or replace it. The keys of ``values`` come from ``label_set``."""
+        name, rows = prefix + name, values if isinstance(values, Mapping) else {"": values}
+        head = f"# HELP {name} {about}\n# TYPE {name} {'counter' if name.endswith('_total') else 'gauge'}\n"
+        self._families[name] = head + "".join(f"{name}{labels} {value}\n" for labels, value in rows.items())
+
+    def add_process(self, is_healthy: bool, logged: Mapping[str, int], cpu_s: float, rss_mib: float) -> None:
+        """Add the metrics that every process has."""
+        self.add("healthy", "1 while it is ready and needs no operator.", int(is_healthy))
+        levels = {label_set(level=level): logged.get(level, 0) for level in ("warning", "error")}
+        self.add("log_lines_total", "Warnings and errors logged.", levels)
+        self.add("cpu_seconds_total", "Processor time used.", cpu_s, "process_")
+        self.add("resident_memory_bytes", "Resident memory.", round(rss_mib * 2**20), "process_")
+
+    def __str__(self) -> str:
+        return "".join(self._families.values())
+
+
+def label_set(**labels: str) -> str:
+    return "{" + ",".join(f'{name}="{value.translate(_ESCAPES)}"' for name, value in labels.items()) + "}"
+
+
+def resident_mib() -> float:
+    try:
+        with open("/proc/self/statm", encoding="ascii") as file:
+            return int(file.read().split()[1]) * resource.getpagesize() / 1_048_576
+    except OSError:
+        # Not Linux: the largest it has been, in KiB there.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1_024
+
+
+class Probe:
+    """The view from outside of the service ``name``. It reports ``starting`` until the service calls ``watch``."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.logged = Counter[str]()
+        """Lines of the log by level."""
+        self._started_s = time.time()
+        self._check: Callable[[], Awaitable[Status]] | None = None
+        self._measure: Callable[[Metrics], None] = lambda metrics: None
+
+    def watch(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
+        """``check`` is cancelled if it is slow. ``measure`` runs after it, and must not block."""
+        self._check, self._measure = check, measure
+
+    async def status(self) -> Status:
+        if self._check is None:
+            return Status("starting", "it has not finished its start")
+        with trio.move_on_after(_CHECK_WITHIN_S):
+            return await self._check()
+        return blocked(f"its node did not answer within {_CHECK_WITHIN_S:g} s")
+
+    async def metrics(self) -> Metrics:
+        status, metrics = await self.status(), Metrics()
+        metrics.add("ready", "1 while it can do its work.", {label_set(service=self.name): int(status.is_ready)})
+        metrics.add("service_state", "1 for its current state.", {label_set(service=self.name, state=status.state): 1})
+        metrics.add("start_time_seconds", "Unix time of its start.", self._started_s, "process_")
+        metrics.add_process(status.is_healthy, self.logged, time.process_time(), resident_mib())
+        self._measure(metrics)
+        return metrics

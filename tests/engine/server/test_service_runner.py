@@ -1,0 +1,128 @@
+"""The runner that all services share, with a small service in this process."""
+
+import json
+import logging
+import os
+import signal
+import socket
+from collections.abc import Iterator
+
+import pytest
+import trio
+from prometheus_client.parser import text_string_to_metric_families
+
+from p2pledger.engine.rpc.staleness import accept
+from p2pledger.engine.server.monitoring import Probe, blocked, label_set, ledger_faults, serving
+from p2pledger.engine.server.runner import Runner
+from p2pledger.engine.signers import passphrases
+from p2pledger.primitives.errors import P2PLedgerError, leaves
+from p2pledger.primitives.responses.freshness import Staleness
+
+
+@pytest.fixture
+def port() -> Iterator[int]:
+    """A socket that is bound and does not listen keeps others off the port, and lets the service in."""
+    with socket.socket() as held:
+        held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        held.bind(("127.0.0.1", 0))
+        yield held.getsockname()[1]
+
+
+async def get(port: int, path: str) -> tuple[int, str]:
+    async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+        await stream.send_all(f"GET {path} HTTP/1.0\r\n\r\n".encode())
+        head, _, body = b"".join([part async for part in stream]).decode().partition("\r\n\r\n")
+    return int(head.split()[1]), body
+
+
+def test_the_endpoints_follow_the_status(port: int, capsys: pytest.CaptureFixture[str]) -> None:
+    runner, statuses, seen = Runner("sample", f"127.0.0.1:{port}"), [], []
+
+    async def check():
+        return statuses[0]
+
+    async def look() -> None:
+        codes = [(await get(port, path))[0] for path in ("/live", "/ready", "/health")]
+        seen.append((*codes, json.loads((await get(port, "/ready"))[1])["state"]))
+
+    async def work() -> None:
+        await look()
+        runner.probe.watch(check, lambda metrics: metrics.add("jobs_total", "Jobs.", {label_set(kind='a"\n\\'): 3}))
+        for status in blocked("no node"), serving("", "a link has lapsed"), serving(""):
+            statuses[:] = [status]
+            await look()
+        statuses.clear()  # A bug in a check.
+        assert (await get(port, "/health"))[0] == 500
+        statuses.append(serving())
+        families = text_string_to_metric_families((await get(port, "/metrics"))[1])
+        samples = {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
+        assert samples["p2pledger_jobs_total", 'a"\n\\'] == 3
+        assert samples["p2pledger_ready", "sample"] == samples["p2pledger_log_lines_total", "error"] == 1
+
+    runner.run(work)
+    assert seen == [
+        (200, 503, 503, "starting"),
+        (200, 503, 503, "blocked"),
+        (200, 200, 503, "degraded"),
+        (200, 200, 200, "serving"),
+    ]
+    assert " ERROR the status could not be determined" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_systemd_hears_of_the_start_and_the_stop(number: signal.Signals, monkeypatch: pytest.MonkeyPatch) -> None:
+    runner, heard, name = Runner("sample"), [], f"p2pledger-test-{os.getpid()}"
+    before = signal.getsignal(signal.SIGHUP), signal.getsignal(number), list(logging.root.handlers)
+
+    async def work() -> None:
+        await trio.lowlevel.wait_readable(manager)
+        runner.started()
+        for each in signal.SIGHUP, number:
+            signal.raise_signal(each)
+        await trio.sleep_forever()
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{name}")
+        monkeypatch.setenv("NOTIFY_SOCKET", f"@{name}")
+        runner.run(work)
+        while heard[-1:] != [b"STOPPING=1"]:
+            heard.append(manager.recv(1_024, socket.MSG_DONTWAIT))
+    assert heard[:2] == [b"WATCHDOG=1\nSTATUS=starting: it has not finished its start", b"READY=1"]
+    assert runner.stopped_by is number
+    assert (signal.getsignal(signal.SIGHUP), signal.getsignal(number), logging.root.handlers) == before
+
+
+def test_ctrl_c_ends_a_prompt_for_a_passphrase(monkeypatch: pytest.MonkeyPatch, tmp_path) -> None:
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr(passphrases, "getpass", lambda prompt: signal.raise_signal(signal.SIGINT))
+
+    async def work() -> None:
+        passphrases.typed(tmp_path)
+
+    with pytest.raises(BaseExceptionGroup) as caught:
+        Runner("sample").run(work)
+    assert [type(each) for each in leaves(caught.value)] == [KeyboardInterrupt]
+
+
+@pytest.mark.parametrize(("address", "code"), [("7402", "bad_configuration"), ("127.0.0.1:{}", "cannot_listen")])
+def test_an_unusable_address_is_refused_before_the_work(address: str, code: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(ExceptionGroup) as caught:
+        Runner("sample", address.format(taken.getsockname()[1])).run(pytest.fail)
+    assert [each.code for each in leaves(caught.value)] == [code]
+
+
+async def test_a_ledger_that_fails_hangs_or_is_stale_is_named(autojump_clock) -> None:
+    async def fails() -> None:
+        raise P2PLedgerError("the session has ended")
+
+    async def stale() -> None:
+        accept(Staleness("A", "behind", 7))
+
+    reads = {"good": trio.lowlevel.checkpoint, "lost": fails, "hung": trio.sleep_forever, "stale": stale}
+    assert await ledger_faults(reads) == {
+        "lost": "lost: the session has ended",
+        "hung": "hung: no node answers",
+        "stale": f"stale: {Staleness('A', 'behind', 7)}",
+    }
+    (probe := Probe("sample")).watch(trio.sleep_forever, print)
+    assert (await probe.status()).state == "blocked"
