@@ -191,7 +191,8 @@ async def check_warning(cluster: Cluster, commit: str, older: list[str]) -> None
     """The nodes of the earlier release are recognised, through a node of either release."""
     if NEWEST_RULES_OF[commit] == FIRST_RULES:
         return  # It cannot be told from the next release.
-    async with cluster.connect(node=cluster.nodes[0]) as client:
+    # An earlier node knows no releases, so the client must be free to ask the others.
+    async with cluster.connect(node="" if cluster.nodes[0] in older else cluster.nodes[0]) as client:
         [risk] = await upgrade_risks(client, [ActivateRules(NEWEST_RULES, 99, ())], pytest.fail)
     assert re.findall(rf"([\w-]+) runs release \S+ with rules up to {NEWEST_RULES_OF[commit]}", risk) == older
 

@@ -69,7 +69,7 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
     reasons = [
         f"{seat.name} runs release {told.version} with rules up to {told.rules}"
         if (told := releases.get(seat.key))
-        else f"{seat.name} does not answer"
+        else f"{seat.name} could not be asked"
         for seat in sorted(unfit, key=lambda seat: seat.name)
     ]
     more = f" and {len(reasons) - _MAX_NAMED} more" if reasons[_MAX_NAMED:] else ""
@@ -119,7 +119,7 @@ async def _newest_validators(client: Client) -> Validators:
 
 
 async def _releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
-    """Return what the client's node knows of these nodes, and ask the others directly."""
+    """Return what the client's node knows of these nodes, and ask the others unless it is bound to that node."""
     known = {client.node.node_key: await _release_of(client)}
     with suppress(RequestFailed):
         [text] = await client.query("health")
