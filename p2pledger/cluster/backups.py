@@ -16,6 +16,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory, mkdtemp
 from typing import IO, Final
@@ -33,12 +34,14 @@ from p2pledger.engine.directory.config import (
 )
 from p2pledger.engine.directory.contacts import Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import VIEW_FILE, mark_original
+from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.server.store_copies import copy_chain
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
 from p2pledger.engine.signers.passphrases import for_new_key
 from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
 from p2pledger.engine.storage.copies import anchor_of, checked_height, copy_database, hand_over
+from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import remove_durably, sync_directory
 from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
@@ -72,7 +75,7 @@ def back_up(institution: Institution, path: Path) -> int:
         scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
         files = copy_chain(folder, scratch, stack)
         if (scratch / CHAIN_FILE).exists():
-            height = checked_height(scratch)
+            height = checked_height(scratch, partial(_is_beyond_repair, folder))
             _require_anchor(scratch, network_id)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
         with (scratch / "backup").open("wb") as out:
@@ -93,6 +96,15 @@ def back_up(institution: Institution, path: Path) -> int:
         (scratch / "backup").rename(path)
     sync_directory(path.parent)
     return height
+
+
+def _is_beyond_repair(folder: Path, item: int | bytes) -> bool:
+    """Damage that the node has failed to repair must not prevent all backups. Other damage is reported to the node."""
+    for damage in Progress.load(folder).findings:
+        if item.hex() in damage.why if isinstance(item, bytes) else damage.item == ("block", item):
+            return True
+    report_damage(folder, item)
+    return False
 
 
 def _require_anchor(scratch: Path, network_id: bytes) -> None:
@@ -139,7 +151,7 @@ def restore(
         institution = Institution.load(directory)
         institution.network()
         folder, config = institution.folder, load_config(institution.folder)
-        height = checked_height(folder) if (folder / CHAIN_FILE).exists() else 0
+        height = checked_height(folder, bool) if (folder / CHAIN_FILE).exists() else 0
         if address or listen:
             host, port = host_and_port(listen or address)
             config = replace(config, address=address or config.address, listen_host=host, listen_port=port)

@@ -15,6 +15,7 @@ from p2pledger.client.access.directory import ClusterState
 from p2pledger.engine.server.safety_stop import STOP_HINT, clear_stop, record_stop
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from tests.cli.commands import Command, environment
+from tests.cluster.nodes import write_foreign_database
 
 pytestmark = pytest.mark.slow
 
@@ -142,7 +143,7 @@ def test_nodes_that_failed_or_do_not_vote_are_named(p2pledger: Command, tmp_path
     directory = tmp_path / "cluster"
     place = ("--directory", directory)
     Consortium.make(4, seed=7).save(directory)
-    (directory / "nodes" / "VENUE-B" / CHAIN_FILE).write_bytes(b"this is no database" * 1_000)
+    write_foreign_database(directory / "nodes" / "VENUE-B" / CHAIN_FILE)
     (directory / "nodes" / "VENUE-A" / "never_voted").unlink()
     try:
         up = p2pledger("cluster", "up", "--detach", "--no-explorer", *place)
@@ -150,11 +151,11 @@ def test_nodes_that_failed_or_do_not_vote_are_named(p2pledger: Command, tmp_path
         for told in (up, p2pledger("cluster", "ps", *place)):
             assert "VENUE-A does not vote" in told.talk
             assert "VENUE-B failed" in told.talk
-            assert "chain.db is damaged" in told.talk
+            assert "chain.db was not written by p2pledger" in told.talk
             assert "2 of 4 nodes are ready and vote: fewer than a quorum" in told.talk
         nodes = p2pledger("cluster", "ps", "--json", *place).values["nodes"]
         assert [(node["state"], node["votes"]) for node in nodes[2:]] == [("running", False), ("failed", None)]
-        assert "chain.db is damaged" in nodes[3]["failure"]
+        assert "chain.db was not written by p2pledger" in nodes[3]["failure"]
     finally:
         assert p2pledger("cluster", "down", *place).code == 0
     (directory / "nodes" / "VENUE-B" / CHAIN_FILE).unlink()

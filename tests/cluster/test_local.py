@@ -19,6 +19,7 @@ from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
+from tests.cluster.nodes import write_foreign_database
 from tests.cluster.waiting import wait_at_rest
 
 SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"
@@ -203,7 +204,7 @@ async def test_a_leftover_node_is_named(tmp_path: Path) -> None:
 
 async def test_a_node_that_cannot_start_says_why(tmp_path: Path) -> None:
     Consortium.make(1, seed=7).save(tmp_path)
-    (tmp_path / "nodes" / "CCDC" / "votes.db").write_bytes(b"this is no database" * 1_000)
+    write_foreign_database(tmp_path / "nodes" / "CCDC" / "votes.db")
     with pytest.raises(Exception, match=r"votes\.db") as caught:
         async with Cluster(directory=tmp_path):
             pass
@@ -237,7 +238,7 @@ async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: 
     # One has lost its votes, one its blocks; the third that is damaged is one too many.
     for file in nodes.glob("VENUE-A/votes.db*"):
         file.unlink()
-    (nodes / "VENUE-B" / "chain.db").write_bytes(b"this is no database" * 1_000)
+    write_foreign_database(nodes / "VENUE-B" / "chain.db")
     async with Cluster(directory=tmp_path) as cluster:
         assert [(node.state, node.votes) for node in cluster.ps()[2:]] == [("running", False), ("failed", None)]
         assert "chain.db" in cluster.ps()[3].failure

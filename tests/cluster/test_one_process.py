@@ -12,6 +12,7 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.node import NodeFailed
 from p2pledger.primitives.errors import InvalidInput
+from tests.cluster.nodes import write_foreign_database
 from tests.cluster.waiting import wait_at_rest
 
 pytestmark = pytest.mark.slow
@@ -60,7 +61,7 @@ async def test_a_node_that_cannot_start_says_why_and_takes_nobody_with_it(tmp_pa
         await cluster.stop("CSDC")
         votes = tmp_path / "nodes" / "CSDC" / "votes.db"
         kept = votes.read_bytes()
-        votes.write_bytes(b"this is no database" * 1_000)
+        write_foreign_database(votes)
         with pytest.raises(NodeFailed, match=r"votes\.db"):
             await cluster.restart("CSDC")
         assert [node.state for node in cluster.ps()] == ["running", "failed", "running", "running"]

@@ -301,9 +301,12 @@ def backup(
     """
     from p2pledger.client.access.institution import Institution
     from p2pledger.cluster.backups import back_up
+    from p2pledger.engine.server.scrubbing import Progress
 
     institution = Institution.load(directory)
     height = back_up(institution, file)
+    if findings := Progress.load(institution.folder).findings:
+        say(f"keep your older backups, since this one has the node's damage: {findings[0]}")
     if as_json:
         emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
     else:

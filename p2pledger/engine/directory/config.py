@@ -14,6 +14,8 @@ original, voted_view    distinguish the original files of an institution's valid
 ended_chain, later_vote    stop the node from voting, after a restart report or a vote that its log lacks
 votes.db-records    the newest votes and blocks; present while the node runs, and after a crash
 scrub.json    the progress and findings of the integrity check
+damaged-N/    damaged files that the node has replaced, and keeps
+chain.db-rebuild, damage_report    ask the node to rebuild chain.db at its next start, or to check a block
 votes.db, chain.db, snapshots/, index/, addresses.bin, lock, node.log, trace.csv, timings.bin      created by the node
 """
 

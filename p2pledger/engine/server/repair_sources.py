@@ -22,35 +22,29 @@ from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 
 _MIN_BYTES_PER_S: Final = 65_536
+_REST_S: Final = 1.0
+_LONG_REST_S: Final = 30.0
+"""How long a peer is not asked after it has failed: if it was unreachable, and if it was slow or has lied."""
 
 
 class Sources:
-    """``Peers`` for a thread that runs inside ``opened``. ``addresses`` returns the peers by key.
-
-    A peer that is unreachable, slow or lying is not asked again until the next ``opened``.
-    """
+    """``Peers`` for a thread that runs inside ``opened``. ``addresses`` returns the peers by key."""
 
     def __init__(self, config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal) -> None:
         self._config, self._genesis, self._keypair, self._journal = config, genesis, keypair, journal
         self.addresses: Callable[[], Mapping[bytes, tuple[str, int]]] = lambda: config.peer_addresses
         self._places: dict[str, Place] = {}
-        self._clients: dict[str, NodeQueries] = {}
-        self._failures: dict[str, P2PLedgerError] = {}
+        self._clients: dict[str, tuple[NodeQueries, trio.CancelScope]] = {}
+        self._failures: dict[str, tuple[str, float]] = {}
+        """Why a peer has failed, and until when it rests."""
         self._credit_s: dict[str, float] = {}
         """How much longer a peer may keep a snapshot's download waiting."""
         self._nursery: trio.Nursery
 
-    def places(self) -> dict[str, Place]:
-        own = self._keypair.public_key
-        places = [Place(*address, key) for key, address in self.addresses().items() if key != own]
-        places += [Place(*seed) for seed in self._config.seeds or ()]
-        return {f"{place.host}:{place.port}": place for place in places}
-
     @asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
         """Errors of the body are not wrapped in a group."""
-        self._places, self._clients, self._failures, self._credit_s = self.places(), {}, {}, {}
-        failure = None
+        self._clients, self._credit_s, failure = {}, {}, None
         async with trio.open_nursery() as self._nursery:
             try:
                 yield
@@ -61,51 +55,66 @@ class Sources:
             raise failure
 
     def names(self) -> list[str]:
-        return list(self._places)
+        """Those that have failed come last."""
+        own = self._keypair.public_key
+        places = [Place(*address, key) for key, address in self.addresses().items() if key != own]
+        places += [Place(*seed) for seed in self._config.seeds or ()]
+        self._places = {f"{place.host}:{place.port}": place for place in places}
+        self._failures = {name: failure for name, failure in self._failures.items() if name in self._places}
+        return sorted(self._places, key=self._failures.__contains__)
 
     def ask(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        if name in self._failures:
-            raise P2PLedgerError(self._failures[name].what)
-        try:
-            return trio.from_thread.run(self._ask, name, kind, arguments)
-        except P2PLedgerError as error:
-            if not isinstance(error, RequestFailed):
-                self._failures[name] = error
-            raise
+        return trio.from_thread.run(self._ask, name, kind, arguments)
 
     def lied(self, name: str, fault: PeerFault) -> None:
-        self._failures[name] = fault
         fields = (("peer", name), ("code", fault.code), ("sentence", str(fault)[:300]))
         trio.from_thread.run_sync(self._journal.write, "warning", "repair_peer_lied", fields)
+        trio.from_thread.run_sync(self._failed, name, fault)
+
+    def _failed(self, name: str, error: P2PLedgerError) -> None:
+        rest_s = _LONG_REST_S if isinstance(error, TimedOut | PeerFault) else _REST_S
+        self._failures[name] = error.what, trio.current_time() + rest_s
+        self._credit_s.pop(name, None)
+        if name in self._clients:
+            self._clients.pop(name)[1].cancel()
 
     async def _ask(self, name: str, kind: str, arguments: tuple[Value, ...]) -> tuple[Value, ...]:
+        if name not in self._clients and name in self._places:
+            if name not in self._failures or trio.current_time() >= self._failures[name][1]:
+                tried = trio.Event()
+                self._nursery.start_soon(self._hold, name, self._places[name], tried)
+                await tried.wait()
         if name not in self._clients:
-            tried = trio.Event()
-            self._nursery.start_soon(self._hold, name, tried)
-            await tried.wait()
-        if name in self._failures:
-            raise self._failures[name]
+            raise P2PLedgerError(self._failures.get(name, ("its address has changed",))[0])
         asked_s = trio.current_time()
-        result = await in_time(self._clients[name].query(kind, *arguments))
-        if kind == "snapshot":
-            earned_s = sum(len(value) for value in result if isinstance(value, bytes)) / _MIN_BYTES_PER_S
-            self._credit_s[name] = self._credit_s.get(name, 2 * ANSWER_S) + earned_s - (trio.current_time() - asked_s)
-            if self._credit_s[name] < 0:
-                raise TimedOut(f"it sends less than {_MIN_BYTES_PER_S // 1_024} KiB a second")
+        try:
+            result = await in_time(self._clients[name][0].query(kind, *arguments))
+            if kind == "snapshot":
+                earned_s = sum(len(value) for value in result if isinstance(value, bytes)) / _MIN_BYTES_PER_S
+                waited_s = trio.current_time() - asked_s
+                self._credit_s[name] = self._credit_s.get(name, 2 * ANSWER_S) + earned_s - waited_s
+                if self._credit_s[name] < 0:
+                    raise TimedOut(f"it sends less than {_MIN_BYTES_PER_S // 1_024} KiB a second")
+        except P2PLedgerError as error:
+            if not isinstance(error, RequestFailed):
+                self._failed(name, error)
+            raise
+        self._failures.pop(name, None)
         return result
 
-    async def _hold(self, name: str, tried: trio.Event) -> None:
-        place, genesis, keypair = self._places[name], self._genesis, self._keypair
+    async def _hold(self, name: str, place: Place, tried: trio.Event) -> None:
+        genesis, keypair = self._genesis, self._keypair
         try:
-            with trio.move_on_after(ANSWER_S) as opening:
+            with trio.move_on_after(ANSWER_S) as scope:
                 async with NodeQueries.connect(
                     place.host, place.port, genesis, keypair, name=self._config.name, node_key=place.node_key
                 ) as client:
-                    opening.deadline = float("inf")
-                    self._clients[name] = client
+                    scope.deadline = float("inf")
+                    self._clients[name] = client, scope
                     tried.set()
                     await trio.Event().wait()
-            self._failures[name] = TimedOut(f"no session was opened in {ANSWER_S:g} s")
+            if not tried.is_set():
+                self._failed(name, TimedOut(f"no session was opened in {ANSWER_S:g} s"))
         except P2PLedgerError as error:
-            self._failures[name] = error
+            self._failed(name, error)
         tried.set()

@@ -274,6 +274,9 @@ class Scrubber:
                 self._check_rows(reader, pause)
                 if self.progress.next_height and is_enough():
                     return
+            for damage in self.progress.findings:  # A peer may have come back during the pass.
+                if damage.kind != "snapshot":
+                    self._settle(reader, *damage.item, pause)
             for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
                 self._settle(reader, "snapshot", height, pause)
         self._last_height, self._rows = 0, (0, 0)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from pathlib import Path
 
 from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translated
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
-from p2pledger.engine.storage.tables import FINALS
+from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, Column, Table
 
 __all__ = ["anchor_of", "checked_height", "copy_database", "hand_over"]
 
@@ -32,16 +32,28 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
             raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
 
 
-def checked_height(directory: Path) -> int:
-    """The newest final height of a block log that nobody has open. DamagedStore unless all its rows are intact."""
+def checked_height(directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False) -> int:
+    """The newest final height of a block log that nobody has open. DamagedStore unless all its rows are intact.
+
+    ``may_be_damaged`` can excuse a row by its block's height, or a batch by its digest.
+    """
     with closing(Connection(directory, CHAIN, alone=True)) as chain:
         chain.check_pages()
         for table in CHAIN.tables:
             for rows in chain.walk(table, 64):
                 for row in rows:
-                    table.open(row[1:])
+                    if not table.is_intact(row[1:]) and not may_be_damaged(_item_of(chain, table, row[1:])):
+                        table.open(row[1:])
         [height] = chain.row(f"SELECT coalesce(max(height), 0) FROM {FINALS.name}") or (0,)
         return int(height)
+
+
+def _item_of(chain: Connection, table: Table, row: Sequence[Column]) -> int | bytes:
+    """The digest of a batch, or the height of the final block to which a row belongs; else 0."""
+    item = row[0] if table in (BATCHES, FINALS, RECEIPTS) else 0
+    if table in (BLOCKS, CERTIFICATES):
+        [item] = chain.row("SELECT height FROM finals WHERE block = ?", (row[0 if table is BLOCKS else 3],)) or (0,)
+    return item if isinstance(item, int | bytes) else 0
 
 
 def anchor_of(directory: Path) -> int:

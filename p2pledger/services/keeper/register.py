@@ -115,7 +115,7 @@ def open_store(directory: Path, owner: bytes) -> Iterator[sqlite3.Connection]:
                 what = "the store is that of another keeper or network"
                 raise BadConfiguration(what, where=str(directory), hint="Choose another with --store")
         except (OSError, sqlite3.Error) as error:
-            hint = "If it is damaged, delete it: it is rebuilt from the ledger"
+            hint = "If it is damaged, move it away, and keep it until a new one is rebuilt from the ledger"
             what = "the keeper's store cannot be used"
             raise BadConfiguration(what, where=str(directory), why=str(error), hint=hint) from None
         yield db

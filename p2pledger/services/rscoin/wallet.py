@@ -207,7 +207,7 @@ class Wallet:
         try:
             self._purse = decoded(Purse, path.read_bytes()) if path.exists() else Purse()
         except PeerFault:
-            hint = "Delete it. The wallet finds all its notes again in the next period"
+            hint = "Move it away. The wallet finds all its notes again in the next period"
             raise DamagedStore("the wallet's file is damaged", where=str(path), hint=hint) from None
 
     def _store(self, purse: Purse) -> None:

@@ -3,14 +3,17 @@
 import shutil
 import sqlite3
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
+from p2pledger.client.api.index import earlier, index_of
+from p2pledger.cluster.backups import _is_beyond_repair
 from p2pledger.engine.directory.config import ServerConfig, load_keypair
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.server import scrubbing, serve
@@ -18,6 +21,7 @@ from p2pledger.engine.server.anchor import final_block
 from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Progress
+from p2pledger.engine.storage.copies import checked_height
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.snapshots import Snapshots
@@ -26,7 +30,7 @@ from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.stores import audit_store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.errors import NodeStopped
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 from tests.engine.server.grown import (
     FOUNDER,
@@ -43,7 +47,9 @@ from tests.engine.server.grown import (
     until,
 )
 from tests.engine.server.liar import flipped, lying
-from tests.engine.server.small_node import make_directory
+from tests.engine.server.small_node import BANK, make_directory
+
+pytestmark = pytest.mark.slow
 
 FINALISE = int(VoteKind.FINALISE)
 PAGE_BYTES = 4_096
@@ -334,10 +340,10 @@ def test_pruning_passes_a_block_without_a_good_copy(tmp_path: Path) -> None:
     assert findings(config) == ()
 
 
-def leaf_pages(config: ServerConfig, name: str) -> Iterator[int]:
+def leaf_pages(config: ServerConfig, name: str, file: str = "chain.db") -> Iterator[int]:
     """The children of the root of a table or index (SQLite's file format, section 1.6)."""
-    [(root,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = ?", name)
-    page = (config.directory / "chain.db").read_bytes()[(root - 1) * PAGE_BYTES :][:PAGE_BYTES]
+    [(root,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = ?", name, file=file)
+    page = (config.directory / file).read_bytes()[(root - 1) * PAGE_BYTES :][:PAGE_BYTES]
     assert page[0] in (2, 5), "the root is an interior page"
     for cell in range(int.from_bytes(page[3:5], "big")):
         at = int.from_bytes(page[12 + 2 * cell :][:2], "big")
@@ -345,8 +351,8 @@ def leaf_pages(config: ServerConfig, name: str) -> Iterator[int]:
     yield int.from_bytes(page[8:12], "big")
 
 
-def wipe(config: ServerConfig, page: int) -> None:
-    with (config.directory / "chain.db").open("r+b") as file:
+def wipe(config: ServerConfig, page: int, name: str = "chain.db") -> None:
+    with (config.directory / name).open("r+b") as file:
         file.seek((page - 1) * PAGE_BYTES)
         file.write(bytes(PAGE_BYTES))
 
@@ -399,3 +405,53 @@ async def test_a_rebuild_that_was_interrupted_is_finished(tmp_path: Path) -> Non
     async with started(config) as server:
         await trade(server, 2)
     assert findings(config) == ()
+
+
+async def test_a_backup_accepts_only_damage_that_the_node_could_not_repair(tmp_path: Path) -> None:
+    config = grown(tmp_path)
+    header, batch, *_ = loaded_blocks(config)
+    rot_block(config, header)
+    rot_batch(config, batch)
+    copy = tmp_path / "copy"
+    copy.mkdir()
+    shutil.copy(config.directory / "chain.db", copy)
+    check = partial(checked_height, copy, partial(_is_beyond_repair, config.directory))
+    async with started(config):
+        for count in (1, 2):
+            with pytest.raises(DamagedStore):
+                check()
+            await until(lambda count=count: len(Progress.load(config.directory).findings) == count)
+        assert check() > 80
+
+
+@pytest.mark.parametrize("is_pruned", [True, False])
+async def test_a_damaged_index_is_rebuilt_only_from_all_blocks(tmp_path: Path, is_pruned: bool) -> None:
+    config, file = grown(tmp_path, index=True), "index/index.db"
+
+    async def holdings_at(server: RunningServer, height: int) -> Any:
+        async with client_of(server) as client:
+            index = await index_of(client, patience_s=60)
+            await index.reach(server.standing().height, wait_ms=20_000)
+            async with earlier(client, height) as past:
+                return await past.positions(BANK)
+
+    async with started(config) as server:
+        before = [await holdings_at(server, height) for height in (22, 70)]
+    if is_pruned:
+        assert prune_directory(config.directory, 15)
+    run(config, "PRAGMA wal_checkpoint(TRUNCATE)", file=file)
+    wipe(config, list(leaf_pages(config, "headers", file))[1], file)
+    async with started(config) as server:
+        if is_pruned:
+            with pytest.raises(RequestFailed, match="the index is damaged"):
+                await holdings_at(server, 22)
+            assert await holdings_at(server, 70) == before[1]
+            assert not events(config, "index_ended")
+        else:
+            while len(events(config, "index_listening")) < 3:
+                with suppress(P2PLedgerError):
+                    await holdings_at(server, 22)
+            assert [await holdings_at(server, height) for height in (22, 70)] == before
+            assert (config.directory / "index/damaged-1/index.db").exists()
+            await trade(server, 2)
+            await until(lambda: not (config.directory / "index/damaged-1").exists())

@@ -320,4 +320,5 @@ def test_a_file_of_no_use_is_thrown_away_and_somebody_says_so(chain: Chain, tmp_
     foreign.path.write_bytes(b"no database" * 1_000)
     damaged = Index(tmp_path, NETWORK)
     assert (damaged.height, "damaged" in damaged.notes[0]) == (-1, True)
+    assert len(list(damaged.path.parent.glob("damaged-*/index.db"))) == 3, "none of them was deleted"
     damaged.close()

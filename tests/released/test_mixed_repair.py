@@ -1,0 +1,43 @@
+"""Nodes of 8f7fdf91 supply the good copies with which a newer node repairs itself."""
+
+import random
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2pledger.cluster.local import Cluster
+from p2pledger.engine.rpc.connection import RequestFailed
+from p2pledger.oversight.verification.stores import audit_directory
+from tests.cluster.test_local import trade
+from tests.cluster.test_self_repair import damage, events, until
+from tests.released.history import REPOSITORY, environment_of, program_of
+from tests.released.test_upgrade import PATIENCE_S, program_that_runs
+
+
+@pytest.mark.slow
+async def test_a_released_node_serves_a_repair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def use(program: Path) -> None:
+        for name, value in environment_of(program).items():
+            monkeypatch.setenv(name, value)  # The nodes inherit it.
+
+    earlier = await trio.to_thread.run_sync(program_of, "8f7fdf91")
+    use(earlier)
+    async with Cluster(2, seed=7, directory=tmp_path, rules=5, index=False, ready_within_s=PATIENCE_S) as cluster:
+        new, old = cluster.nodes
+        async with cluster.connect("broker-1", new) as client:
+            height = await trade(cluster, client, 1)
+            await trade(cluster, client, 1)
+        await cluster.stop(new)
+        damage(folder := tmp_path / "nodes" / new, height, random.Random(1))
+        use(REPOSITORY)
+        await cluster.restart(new)
+        assert [program_that_runs(node.process.pid) for node in cluster.ps() if node.process] == [REPOSITORY, earlier]
+        async with cluster.connect("broker-1", new) as client:
+            with pytest.raises(RequestFailed, match="is damaged"):  # The start has not needed its receipts.
+                await client.block(height)
+            with trio.fail_after(PATIENCE_S):
+                await until(lambda: len(events(folder, "repaired")) == 2)
+            await trade(cluster, client, 1)
+        assert not events(tmp_path / "nodes" / old, "stopped")
+    assert audit_directory(tmp_path)[2] == []
