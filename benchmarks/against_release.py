@@ -63,7 +63,6 @@ TARGETS: Final = {
 _WARMUP_S: Final = 2.0
 _TRADE_BYTES: Final = 457
 """The mean size of a trade of the default workload, which CometBFT's transactions are given."""
-_NARROW_LINKS: Final = "[network]\nlatency_ms = 15.0\nbandwidth_mbit = 10\n"
 _RUN_WITHIN_S: Final = 180.0
 _PRETRADE_PROGRAM: Final = """
 import json, sys, trio
@@ -172,9 +171,10 @@ def pretrade(source: Path, plan: Mapping[str, Any]) -> Figures:
     return {PRETRADE: 1000 * percentile(checks_s, 0.99)}
 
 
-def broadcast(source: Path, rate: int, plan: Mapping[str, Any]) -> Figures:
+def broadcast(source: Path, rate: int, mbit: int, plan: Mapping[str, Any]) -> Figures:
     """Bytes and processor time are given for each trade that settled, so an overloaded side shows its waste too."""
-    narrow = {"validators": 10, "gateways": 1, "network": _NARROW_LINKS, "limit_s": 2.0}
+    links = f"[network]\nlatency_ms = 15.0\nbandwidth_mbit = {mbit}\n"
+    narrow = {"validators": 10, "gateways": 1, "network": links, "limit_s": 2.0}
     run = run_in(source, {**plan, **narrow, "arrivals": f"fixed:{rate}"})
     if not (settled_per_s := run["committed_per_s"]):
         raise P2PLedgerError("no trade settled in time")
@@ -215,7 +215,7 @@ def round_of(
         yield "pre-trade checks", name, partial(pretrade, source, plan)
     for rate in options.broadcast if BROADCAST in options.rows else ():
         for name, source in rotated(sources):
-            yield f"one origin, {rate}/s", name, partial(broadcast, source, rate, plan)
+            yield f"one origin, {rate}/s", name, partial(broadcast, source, rate, options.mbit, plan)
 
 
 def cometbft_run(programs: Path, plan: Mapping[str, Any]) -> dict[str, Any]:
@@ -303,7 +303,7 @@ def compare(options: argparse.Namespace) -> int:
 
     ratios = ratios_of(rounds)
     arguments = {
-        name: getattr(options, name) for name in ("rates", "seconds", "overload", "overload_seconds", BROADCAST)
+        name: getattr(options, name) for name in ("rates", "seconds", "overload", "overload_seconds", BROADCAST, "mbit")
     }
     values = {"machine": asdict(machine), "software": software, "arguments": arguments, "rounds": rounds}
     values |= {"ratios": ratios, "stages": stages, "failures": failures}
@@ -330,7 +330,8 @@ def main() -> int:
     add("--seconds", type=float, default=6.0, help=f"of each run, including {_WARMUP_S:g} of warm-up")
     add("--overload", nargs="+", type=int, default=[16_000], help="trades offered a second; the best result counts")
     add("--overload-seconds", type=float, default=9.0, help="including one second of warm-up")
-    add("--broadcast", nargs="+", type=int, default=[250, 1_400], help="trades offered a second to the one origin")
+    add("--broadcast", nargs="+", type=int, default=[1_400], help="trades offered a second to the one origin")
+    add("--mbit", type=int, default=10, help="each validator's uplink in the row broadcast; 0 is unlimited")
     add("--out", type=Path, default=Path("p2pledger-bench") / "against-release")
     options = parser.parse_args()
     if options.rounds < 1 or options.name in (OURS, PEER):
