@@ -56,9 +56,9 @@ async def test_a_released_node_follows_and_feeds_a_network_that_sends_pieces(
         before = {name: (await cluster.node(name).stats()).bytes_out for name in relays}
         size_bytes = await settle_a_burst(market, maker)
         await check(market)
-        # Each relay has forwarded about a sixth of the bytes to five others. Its votes are far less.
-        for name in relays:
-            assert (await cluster.node(name).stats()).bytes_out - before[name] > size_bytes / 2
+        # Each piece was forwarded to five others. The votes are far less.
+        forwarded = [(await cluster.node(name).stats()).bytes_out - before[name] for name in relays]
+        assert sum(forwarded) > 3 * size_bytes
 
         await settle_a_burst(market, old)
         await check(market)

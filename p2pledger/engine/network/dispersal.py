@@ -30,6 +30,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import field
 from hashlib import sha256
+from math import ceil
 from typing import Final
 
 from p2pledger.engine.consensus.engine import Offence
@@ -39,7 +40,7 @@ from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import if_intact
 from p2pledger.engine.node.batches import likely_digest
 from p2pledger.primitives.chain.messages import (
-    BATCH_PIECE_BYTES,
+    PIECE_BYTES,
     RELAY_NAME_BYTES,
     BatchForLeader,
     BatchHead,
@@ -61,6 +62,10 @@ _MAX_DIRECT_BYTES: Final = 262_144
 """Up to this many bytes, the copies of all own pending batches are no load worth another message delay."""
 _MAX_DIRECT_FACTOR: Final = 3
 """Nor are they up to this multiple of all makers' pending batches: then the makers share the load already."""
+_COPIES_BYTES: Final = 262_144
+"""The copies of one piece together: 21 ms at 100 Mbit/s. Smaller pieces would arrive sooner, but cost more CPU time."""
+_MAX_PIECES: Final = 8
+"""Beyond this the pieces grow instead, so that the cost of a trade falls as the load rises."""
 _NO_RELAY: Final = bytes(RELAY_NAME_BYTES)
 _SUSPENSION_MS: Final = 30_000
 _MAX_SUSPENSION_MS: Final = 32 * _SUSPENSION_MS
@@ -69,18 +74,15 @@ _GIVE_UP_TIMEOUTS: Final = 4
 _MAX_SENT: Final = 1_024
 _MAX_QUEUED: Final = 512
 """Batches of one maker that are incomplete or wait for an earlier one. Together they hold ``lane_bytes`` at most."""
-_MAX_EARLY: Final = 128
+_MAX_EARLY: Final = 32
 """Pieces of one relay that wait for their heads."""
-_COPIES_PER_ITEM: Final = 8
-"""Forwarded copies of a piece that count as one item of the maker's rate limit."""
 
 
 @dataclass(slots=True)
 class _Sent:
     """A batch whose head this node has sent. ``askers``: by piece, the validators that have requested it."""
 
-    digest: bytes
-    pieces_count: int
+    head: BatchHead
     relays: list[bytes]
     sent_ms: int
     askers: dict[int, set[bytes]] = field(default_factory=dict)
@@ -108,9 +110,9 @@ class _Assembly:
     requested: set[int] = field(default_factory=set)
 
     def matches(self, index: int, data: bytes) -> bool:
-        head = self.head
+        head, piece_bytes = self.head, self.head.piece_bytes
         return (
-            len(data) == min(BATCH_PIECE_BYTES, head.size_bytes - index * BATCH_PIECE_BYTES)
+            len(data) == min(piece_bytes, head.size_bytes - index * piece_bytes)
             and sha256(data).digest() == head.hashes[32 * index : 32 * index + 32]
         )
 
@@ -177,7 +179,9 @@ class Dispersal:
         is_light = is_new and direct_bytes <= max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
         if is_light or len(able) < _MIN_RELAYS or not self._is_validator(self._key):
             return False
-        pieces = [data[at : at + BATCH_PIECE_BYTES] for at in range(0, len(data), BATCH_PIECE_BYTES)]
+        count = max(min(ceil(len(data) * len(able) / _COPIES_BYTES), _MAX_PIECES), ceil(len(data) / PIECE_BYTES))
+        piece_bytes = ceil(len(data) / count)
+        pieces = [data[at : at + piece_bytes] for at in range(0, len(data), piece_bytes)]
         relays = self._choose_relays(able, len(pieces)) if is_new else []
         names = b"".join([relay[:RELAY_NAME_BYTES] for relay in relays]) or _NO_RELAY * len(pieces)
         head = BatchHead(digest, len(data), names, b"".join([sha256(piece).digest() for piece in pieces]))
@@ -185,7 +189,7 @@ class Dispersal:
         self._sent.pop(identifier, None)
         if len(self._sent) >= _MAX_SENT:
             del self._sent[next(iter(self._sent))]
-        self._sent[identifier] = _Sent(digest, len(pieces), relays, host.now_ms)
+        self._sent[identifier] = _Sent(head, relays, host.now_ms)
         # The relays come first, since their pieces have the longer way.
         host.put(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
         for index, relay in enumerate(relays):
@@ -209,13 +213,13 @@ class Dispersal:
         sent, validators = self._sent.get(request.id), self._node.validators
         if not self._host.may_ask(session, len(request.indexes)) or sent is None:
             return
-        if any(index >= sent.pieces_count for index in request.indexes):
+        if any(index >= sent.head.pieces_count for index in request.indexes):
             raise PeerFault("the peer requested a piece that its head does not list", code="bad_piece")
-        data = if_intact(self._node.batch, sent.digest)
+        data, piece_bytes = if_intact(self._node.batch, sent.head.digest), sent.head.piece_bytes
         if data is None:
             return
         for index in request.indexes:
-            piece = data[index * BATCH_PIECE_BYTES : (index + 1) * BATCH_PIECE_BYTES]
+            piece = data[index * piece_bytes : (index + 1) * piece_bytes]
             self._host.send(session, Piece(request.id, index, piece), bulk=True)
             if sent.relays and self._is_validator(session.key):
                 askers = sent.askers.setdefault(index, set())
@@ -255,7 +259,8 @@ class Dispersal:
         assembly = _Assembly(batch_head_id(session.key, head), session, head, due_ms)
         self._assemblies[assembly.id] = queue.batches[head.digest] = assembly
         queue.size_bytes += head.size_bytes
-        self.due_ms = min(self.due_ms or due_ms, due_ms)
+        if self.due_ms is None or due_ms < self.due_ms:
+            self.due_ms, host.has_news = due_ms, True
         connected = {key[:RELAY_NAME_BYTES]: key for key in (*host.nodes, self._key)}
         unreachable, offenders = [], []
         for index in range(head.pieces_count):
@@ -274,10 +279,10 @@ class Dispersal:
 
     def _take_piece(self, session: PeerSession, piece: Piece) -> None:
         assembly, index = self._assemblies.get(piece.id), piece.index
-        if len(piece.data) > BATCH_PIECE_BYTES or (assembly is not None and not assembly.matches(index, piece.data)):
-            raise PeerFault("a piece does not match its head", code="bad_piece")
         if assembly is None:
             self._keep_early(session, piece)
+        elif not assembly.matches(index, piece.data):
+            raise PeerFault("a piece does not match its head", code="bad_piece")
         elif index not in assembly.pieces:
             assembly.pieces[index] = piece.data
             if session is assembly.maker and self._key.startswith(assembly.head.relay(index)):
@@ -296,7 +301,7 @@ class Dispersal:
     def _forward(self, maker: PeerSession, piece: Piece) -> None:
         host = self._host
         numbers = [each.number for each in host.nodes.values() if each is not maker and self.speaks(each)]
-        if host.may_ask(maker, len(numbers) // _COPIES_PER_ITEM):
+        if host.may_ask(maker, len(numbers) * len(piece.data) // PIECE_BYTES):
             payload = piece.encode()
             host.put(*[Send(number, payload, True) for number in numbers])
 

@@ -149,7 +149,7 @@ INLINE_US: Final = 1_000
 _TOLD_PER_MESSAGE: Final = 4_096
 """Most transactions of which a client is told in one message."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
-_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, Piece, Submit, Query)
+_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
 """Messages that change nothing here, but perhaps in the node, which knows that itself."""
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""

@@ -31,7 +31,6 @@ from p2pledger.primitives.schema.forms import (
 )
 
 __all__ = [
-    "BATCH_PIECE_BYTES",
     "MAX_ADDRESSES",
     "MAX_MESSAGE_BYTES",
     "MAX_PAYLOAD_BYTES",
@@ -90,11 +89,9 @@ PIECE_BYTES: Final = 65_536
 MAX_PAYLOAD_BYTES: Final = 256 * PIECE_BYTES
 MAX_PAYLOAD_IDS: Final = 1_024
 """In one announcement."""
-BATCH_PIECE_BYTES: Final = 8_192
-"""Small enough that a relay's copies leave a narrow uplink quickly, and large enough to cost little for each trade."""
 RELAY_NAME_BYTES: Final = 8
 """A head names a relay by the first bytes of its key."""
-_MAX_BATCH_PIECES: Final = MAX_MESSAGE_BYTES // BATCH_PIECE_BYTES
+_MAX_BATCH_PIECES: Final = 128
 MAX_ADDRESSES: Final = 256
 """In one answer."""
 MAX_WITNESSES: Final = 1_024
@@ -322,6 +319,7 @@ class BatchHead(Message):
     """Announces a batch of the sender that comes in pieces (``network/dispersal.py``). (Wire version 3.)
 
     For each piece, ``relays`` has the name of the validator that forwards it, and ``hashes`` its SHA-256.
+    The pieces are equal, except that the last has the remainder.
     """
 
     type: ClassVar[int] = 53
@@ -332,13 +330,19 @@ class BatchHead(Message):
 
     @property
     def pieces_count(self) -> int:
-        return -(-self.size_bytes // BATCH_PIECE_BYTES)
+        return len(self.hashes) // 32
+
+    @property
+    def piece_bytes(self) -> int:
+        return -(-self.size_bytes // self.pieces_count)
 
     def relay(self, index: int) -> bytes:
         return self.relays[RELAY_NAME_BYTES * index : RELAY_NAME_BYTES * (index + 1)]
 
     def check(self) -> None:
-        if len(self.hashes) != 32 * self.pieces_count or len(self.relays) != RELAY_NAME_BYTES * self.pieces_count:
+        count = self.pieces_count
+        is_listed = count and len(self.hashes) == 32 * count and len(self.relays) == RELAY_NAME_BYTES * count
+        if not is_listed or self.piece_bytes > PIECE_BYTES or (count - 1) * self.piece_bytes >= self.size_bytes:
             raise PeerFault("the number of pieces in a batch's head does not match its size", code="malformed")
 
 
@@ -381,7 +385,7 @@ class PayloadHead(Message):
 
 @dataclass(frozen=True, slots=True)
 class Piece(Message):
-    """One piece of a large payload (64 KiB) or of a batch (8 KiB). The last piece has the remainder."""
+    """One piece of a large payload (64 KiB) or of a batch (as its head says). The last piece has the remainder."""
 
     type: ClassVar[int] = 42
     id: Digest

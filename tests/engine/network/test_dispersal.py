@@ -7,9 +7,9 @@ from hashlib import sha256
 
 import pytest
 
+from p2pledger.engine.network import dispersal
 from p2pledger.engine.network.effects import CLIENT, OBSERVER, Identity, SessionOpened
 from p2pledger.primitives.chain.messages import (
-    BATCH_PIECE_BYTES,
     BatchHead,
     BatchMessage,
     Piece,
@@ -27,6 +27,13 @@ PATIENCE_MS = PARAMETERS.view_timeout_ms // 2
 BURST = 400
 """Transfers that fill two batches."""
 MAKER = 0
+PART_BYTES = 8_192
+
+
+@pytest.fixture(autouse=True)
+def small_pieces(monkeypatch):
+    """Then one burst has a piece for every relay."""
+    monkeypatch.setattr(dispersal, "_COPIES_BYTES", 65_536)
 
 
 def network_of(size=10, *, old=(), found=True):
@@ -76,7 +83,7 @@ def drop_pieces(network, is_dropped):
 
 def invented(data, relay, maker=MAKER, digest=bytes(32)):
     """A head for any bytes, and its pieces."""
-    parts = [data[at : at + BATCH_PIECE_BYTES] for at in range(0, len(data), BATCH_PIECE_BYTES)]
+    parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
     hashes = b"".join(sha256(part).digest() for part in parts)
     head = BatchHead(digest, len(data), NODE_KEYS[relay].public_key[:8] * len(parts), hashes)
     identifier = batch_head_id(NODE_KEYS[maker].public_key, head)
@@ -286,10 +293,10 @@ def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
 
 
 @pytest.mark.parametrize("is_early", [False, True])
-@pytest.mark.parametrize("change", [{"data": b"y" * BATCH_PIECE_BYTES}, {"data": b""}, {"data": bytes(9_000)}])
+@pytest.mark.parametrize("change", [{"data": b"y" * PART_BYTES}, {"data": b""}, {"data": bytes(9_000)}])
 def test_a_bad_piece_is_blamed_on_its_sender(change, is_early):
     network = network_of(found=False)
-    head, pieces = invented(b"x" * 20_000, relay=2)
+    head, pieces = invented(b"x" * 3 * PART_BYTES, relay=2)
     arrivals = [(MAKER, head), (2, replace(pieces[0], **change))]
     for sender, message in reversed(arrivals) if is_early else arrivals:
         network.receive(1, sender, message.encode())
@@ -314,11 +321,11 @@ def test_pieces_may_overtake_their_heads():
 
 def test_a_maker_cannot_frame_a_relay():
     network = network_of(found=False)
-    (one, pieces), (other, _) = invented(b"x" * 20_000, relay=2), invented(b"y" * 20_000, relay=2)
+    (one, pieces), (other, _) = invented(b"x" * 3 * PART_BYTES, relay=2), invented(b"y" * 3 * PART_BYTES, relay=2)
     network.receive(1, MAKER, other.encode())
     network.receive(2, MAKER, one.encode())
     overheard = network.overhear()
-    for piece in (pieces[0], pieces[0], replace(pieces[1], data=b"y" * BATCH_PIECE_BYTES)):
+    for piece in (pieces[0], pieces[0], replace(pieces[1], data=b"y" * PART_BYTES)):
         network.receive(2, MAKER, piece.encode())
     network.run(20)
     assert [message for _, _, message in traffic(overheard, Piece)] == [pieces[0]] * 8
@@ -327,21 +334,23 @@ def test_a_maker_cannot_frame_a_relay():
 
 def test_pieces_that_make_no_batch_are_blamed_on_the_maker():
     network = network_of(found=False)
-    head, pieces = invented(b"x" * 20_000, relay=2)
+    head, pieces = invented(b"x" * 3 * PART_BYTES, relay=2)
     for sender, message in [(MAKER, head), *((2, piece) for piece in pieces)]:
         network.receive(1, sender, message.encode())
     assert endings(network) == {(1, MAKER, "bad_head")}
 
 
-HEAD, PIECES = invented(b"x" * 20_000, relay=2)
+HEAD, PIECES = invented(b"x" * 3 * PART_BYTES, relay=2)
 
 
 @pytest.mark.parametrize(
     ("sender", "messages", "code"),
     [
-        (MAKER, [replace(HEAD, size_bytes=30_000)], "malformed"),
+        (MAKER, [replace(HEAD, size_bytes=200_000)], "malformed"),
+        (MAKER, [replace(HEAD, size_bytes=2)], "malformed"),
+        (MAKER, [replace(HEAD, relays=b"", hashes=b"")], "malformed"),
         (MAKER, [replace(HEAD, relays=b"")], "malformed"),
-        (MAKER, [invented(bytes(PARAMETERS.max_batch_bytes + 1), relay=2)[0]], "too_large"),
+        (MAKER, [invented(bytes(PARAMETERS.max_batch_bytes + PART_BYTES), relay=2)[0]], "too_large"),
         (MAKER, [HEAD, replace(PIECES[0], index=3)], "bad_piece"),
         (9, [HEAD], "wrong_role"),
         (9, [PIECES[0]], "wrong_role"),
@@ -365,7 +374,7 @@ def test_a_request_beyond_the_last_piece_ends_the_session():
 
 
 def flood_with_early_pieces(number):
-    return [Piece(sha256(b"%d" % number).digest(), at, bytes(BATCH_PIECE_BYTES)) for at in range(8)]
+    return [Piece(sha256(b"%d" % number).digest(), at, bytes(65_536)) for at in range(2)]
 
 
 def flood_with_incomplete_batches(number):
@@ -385,7 +394,7 @@ def flood_behind_an_incomplete_batch(number):
 @pytest.mark.parametrize(
     ("flood", "lanes"),
     [
-        (flood_with_early_pieces, 1.2),
+        (flood_with_early_pieces, 2.2),
         (flood_with_incomplete_batches, 1.2),
         (flood_with_tiny_heads, 0.8),
         (flood_behind_an_incomplete_batch, 2.2),  # Released batches fill another lane while they wait for their check.
