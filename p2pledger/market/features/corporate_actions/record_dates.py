@@ -31,6 +31,7 @@ from p2pledger.market.conditions.corporate_actions import (
     open_actions_of,
     payment_for,
     put_action,
+    redeeming_action,
     require_action,
     set_claim_days,
 )
@@ -186,7 +187,11 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
             continue
         record, each = identifier[:16] + asset, replace(row, terms=replace(row.terms, asset=asset, money=asset))
         books.put(VoteRecord, VoteRecord.key(asset, record), VoteRecord())
-        if not (is_held(books, record, each) if is_ordered else closed_before(books, [asset], row.record_ms)):
+        waits = is_held(books, record, each) if is_ordered else closed_before(books, [asset], row.record_ms)
+        if not waits and is_ordered and redeeming_action(books, asset):  # Only encumbered units are left to be paid.
+            each = replace(each, status=ActionStatus.RECORDED)
+            schedule(books, row.record_ms, DueKind.COUNT_VOTERS, record)
+        elif not waits:
             each = record_former_holders(books, record, replace(each, status=ActionStatus.RECORDING))
             set_asset_flag(books, asset, AssetFlag.RECORDED, True)
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)

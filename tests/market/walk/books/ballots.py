@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from fractions import Fraction
 
 from p2pledger.engine.ledger.tables import NOBODY, Holding
-from p2pledger.market.conditions.corporate_actions import require_action
+from p2pledger.market.conditions.corporate_actions import redeeming_action, require_action
 from p2pledger.market.conditions.custody import Beneficiary, is_omnibus
 from p2pledger.market.conditions.instruments import is_mirror
 from p2pledger.market.conditions.omnibus import Seizing
@@ -100,7 +100,8 @@ def _votes_in(books, vote, rules_version):
     for named, weight in zip(terms.assets, terms.votes_per_share or [1] * len(terms.assets), strict=True):
         for key, holding in books.rows(Holding, named[:12]):
             asset, at = key[:16], key[16:]
-            if asset == named or not is_mirror(books, asset):
+            is_outstanding = rules_version < 6 or redeeming_action(books, asset) is None
+            if is_outstanding and (asset == named or not is_mirror(books, asset)):
                 shares = {each[48:]: row.amount for each, row in books.rows(Beneficiary, at + asset)}
                 shares[b""] = holding.total - shares.pop(NOBODY, 0)
                 for customer, units in shares.items():
