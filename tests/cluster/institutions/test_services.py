@@ -7,6 +7,7 @@ import shlex
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,11 +17,14 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
+import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.engine.server.children import module_command
 from p2pledger.services.fix.gateway.credentials import self_signed
+from p2pledger.services.fix.initiator import connect
+from p2pledger.services.fix.settings import Settings
 from p2pledger.sync import Cluster
 from tests.cli.commands import environment
 from tests.cluster.institutions.market import PATIENCE_S, Market, ok, p2pledger
@@ -109,7 +113,7 @@ def services(market: Market) -> Iterator[Services]:
         ok("confidential", "enable", "CND100000017@CSDC", "CSRC", "-d", securities)
         gateway = linked / "securities-fix"
         assert p2pledger("fix", "init", gateway, "--as", "VENUE-A", "--port", 0, "-d", securities).code == 0
-        for file, data in zip(("gateway.pem", "gateway.key"), self_signed("localhost", days=10), strict=True):
+        for file, data in zip(("gateway.pem", "gateway.key"), self_signed("127.0.0.1", days=10), strict=True):
             (gateway / file).write_bytes(data)
         services.await_start("node")
         services.start("web", own, "--port", 0)
@@ -122,6 +126,14 @@ def services(market: Market) -> Iterator[Services]:
         services.start("export", own, "all", "--out", market.home / "lake")
         services.await_start("fix", "relay", "keeper", "mintette", "export")
         yield services
+
+
+async def metrics_during_logon(market: Market, address: str) -> str:
+    gateway, [port] = market.home / "linked/securities-fix", re.findall(r"listening on .*:(\d+)", market.said("fix"))
+    settings = Settings("FIX.4.4", "CLIENT", "VENUE-A", password=(gateway / "client.password").read_text().strip())
+    tls = ssl.create_default_context(cafile=gateway / "gateway.pem")
+    async with connect("127.0.0.1", int(port), settings, tls=tls):
+        return (await trio.to_thread.run_sync(get, address, "/metrics"))[1]
 
 
 def start_prometheus(market: Market, services: Services) -> str:
@@ -158,6 +170,7 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     market.at("A", "market", "define", *shlex.split("--asset EUR@CSD --kind money --decimals 2 --issuer A --name x"))
     services.await_state("serving", "web", "fix", "relay", "keeper", "export")
     services.await_state("degraded", "mintette")  # No bank has opened a period.
+    assert re.search(r"fix_logged_on{.*} 1\n", trio.run(metrics_during_logon, market, services.addresses["fix"]))
     for address in services.addresses.values():
         promtool("check", "metrics", text=get(address, "/metrics")[1])
     eventually(lambda: {series["service"] for series in query("p2pledger_ready == 1")} == set(services.addresses))
@@ -167,7 +180,8 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     assert len(empty) >= 40
     absent = {"p2pledger_validator_unheard", "p2pledger_signer_available"}  # All are heard, and keys are in files.
     empty |= set(re.findall(r"p2pledger_\w+", RULES)) - absent
-    counted = "transactions_total", "export_rows_total", "export_complete_height", "relayed_total", "keeper_pools"
+    counted = ["transactions_total", "export_rows_total", "export_complete_height", "relayed_total", "keeper_pools"]
+    counted += ["fix_received_total", "fix_sent_total"]
     empty |= {f"p2pledger_{name} > 0" for name in counted}
     with suppress(AssertionError):
         eventually(lambda: empty.difference_update([each for each in empty if query(each)]) or not empty)

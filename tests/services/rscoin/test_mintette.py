@@ -5,7 +5,9 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+import trio
 
+from p2pledger.engine.server.monitoring import Metrics
 from p2pledger.engine.storage import record_log
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.tables import LOG_FILE
@@ -173,6 +175,22 @@ def mint(tmp_path, monkeypatch):
     (tmp_path / "key").write_bytes(mint.keys[0].seed)
     assert ask(tmp_path, *opening(mint)) == [Reply(), Reply()]
     return mint
+
+
+def test_a_mintette_is_healthy_while_its_period_takes_payments(mint, tmp_path, monkeypatch):
+    with closing(Journal(tmp_path)) as journal:
+        service, metrics = Service(journal, SCHEME, BANK), Metrics()
+        for request in encoded(vote(mint, 0)), b"malformed":
+            service.respond(BANK, request)
+        assert trio.run(service.check).is_healthy
+        service.measure(metrics)
+        for line in "period 2", "requests_total 2", "refusals_total 1":
+            assert f"p2pledger_mintette_{line}" in str(metrics).splitlines()
+        monkeypatch.setattr("p2pledger.services.rscoin.mintette.OPEN_LOAD", 1)
+        assert "is full" in trio.run(service.check).sentence
+        service.respond(BANK, encoded(Request(Verb.SEAL, mint.period.id)))
+        status = trio.run(service.check)
+        assert (status.is_ready, status.is_healthy, "no open period" in status.sentence) == (True, False, True)
 
 
 def spoil(path, page):
