@@ -41,13 +41,16 @@ RulesOption = Annotated[
     int | None,
     typer.Option("--rules", metavar="VERSION", help="The rules version. Default: the newest, or 1 for chain engines."),
 ]
+RealStorageOption = Annotated[
+    bool, typer.Option("--real-storage", help="Run the server's storage code on temporary files, with disk faults.")
+]
 SecondsOption = Annotated[
     int | None,
     typer.Option(
         "--seconds",
         min=1,
         max=10**6,
-        help="Simulated seconds of load and faults. Default: 4, or 32 for chain engines; more with --business.",
+        help="Simulated seconds of load and faults. Default: 4, or 32 for chain engines; more with some options.",
     ),
 ]
 app = typer.Typer(help="Run nodes in a deterministic simulation.", no_args_is_help=True)
@@ -69,6 +72,7 @@ def run(
     beyond: BeyondOption = False,
     business: BusinessOption = None,
     rules: RulesOption = None,
+    real_storage: RealStorageOption = False,
     transcript: Annotated[
         Path | None, typer.Option("--trace", help="Write a trace to this file, one event per line.")
     ] = None,
@@ -116,6 +120,7 @@ def run(
                 topology=topology,
                 business=business,
                 rules=rules,
+                real_storage=real_storage,
             )
             outcomes.append(outcome)
             for line in _lines(outcome):
@@ -287,6 +292,7 @@ def campaign(
     beyond: BeyondOption = False,
     business: BusinessOption = None,
     rules: RulesOption = None,
+    real_storage: RealStorageOption = False,
     as_json: JsonOption = False,
 ) -> None:
     """Run many seeded simulations in several processes.
@@ -295,26 +301,27 @@ def campaign(
     Examples: p2pledger bench sim campaign --seeds 1..2000
               p2pledger bench sim campaign --seeds 1..500 --engine pos --plant keep-coin-age
     """
+    from dataclasses import asdict
+
     from p2pledger.lab.sim.campaign import Orders
     from p2pledger.lab.sim.campaign import campaign as live_through
     from p2pledger.lab.sim.scenario import Scenario
 
     wanted = _range_of(seeds)
     _check(engine, plant)
-    # Refuse before any process starts.
-    Scenario.draw(0, engine=engine, beyond=beyond, plant=plant, business=business, rules=rules)
+    orders = Orders(engine, seconds, beyond, plant, business, rules, real_storage)
+    Scenario.draw(0, **asdict(orders))  # Refuse before any process starts.
     again = f"--engine {engine}" + (f" --plant {plant}" if plant else "") + (" --beyond" if beyond else "")
     again += f" --seconds {seconds}" if seconds is not None else ""
     again += f" --rules {rules}" if rules is not None else ""
+    again += " --real-storage" if real_storage else ""
     again += {None: "", True: " --business", False: " --no-business"}[business]
 
     def failed(violation: Violation) -> None:
         replay = f"p2pledger bench sim run --seed {violation.seed} {again} --trace FILE"
         say(f"seed {violation.seed} {violation.checker}: {violation.detail}; see it again: {replay}")
 
-    report = live_through(
-        wanted, Orders(engine, seconds, beyond, plant, business, rules), jobs=jobs, failed=failed, moved=_tell
-    )
+    report = live_through(wanted, orders, jobs=jobs, failed=failed, moved=_tell)
     progress, hours = report.progress, report.simulated_s / 3_600
     if report.interrupted:
         say(f"interrupted after {progress.done:,} of {counted(progress.total, 'seed')}; the results are partial")

@@ -47,7 +47,7 @@ from tests.market.walk.walker import Signed, Walker, cached_rows
 from tests.market.walk.ways import spots
 
 REAL_STORAGE_EVERY = 5
-_STEPS = 8
+_STEPS = 6
 """Blocks of the walk in one seed, beside those of an episode or a trading session."""
 _MAX_PLAYED = 30
 _OF_NETWORK = SetValidators, ActivateRules, Report
@@ -243,7 +243,7 @@ class Walk(Business):
         self._is_founded = True
         chosen = chance.choices(_BY_FEATURE, [len(set(kinds)) for kinds in _BY_FEATURE], k=chance.choice((1, 2, 3)))
         kinds = [*chain(*chosen), *chance.sample(_KINDS, 2)]
-        changes_from, played_at = chance.randrange(1, _STEPS // 2), chance.randrange(8 * _STEPS)
+        changes_from, played_at = chance.randrange(1, _STEPS // 2), chance.randrange(10 * _STEPS)
         is_over_days = room.one_in(5)  # Ballots and income need a record date to pass.
         for step in range(_STEPS):
             self._next_us = self.world.now_us + self._run.scenario.duration_us // _STEPS
@@ -253,7 +253,7 @@ class Walk(Business):
             room.pick((*[walker.fill] * 8, lambda _: walker.operate_together(), lambda _: walker.be_careless()))(kinds)
             if step >= changes_from:
                 walker.send([*self._changes(), *walker.block[0]], walker.block[1])
-            if is_over_days and step % 3 == 2:
+            if is_over_days and step % 2:
                 walker.send(walker.block[0], walker.block[1] + DAY_MS)
             yield
         while self._weights or self._stage.rules_version < NEWEST_RULES or self._has_work:
