@@ -70,7 +70,7 @@ _ORDERED: Final = int(AccountFlag.ORDERED)
 
 
 def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
-    """Whether nothing but missing units could keep an instruction from settling at this time."""
+    """Return whether only missing units could keep an instruction from settling at this time."""
     if len(trade.legs) > MOST_NETTED_LEGS:
         return False
     try:
@@ -84,14 +84,14 @@ def is_nettable(books: Books, place: BlockContext, trade: Trade) -> bool:
 
 
 def _is_ordered(books: Books, legs: Sequence[LegRow]) -> bool:
-    """Whether an order over an account reaches what it gives."""
+    """Return whether a regulatory order over a deliverer covers an asset that it delivers in these legs."""
     return any(
         require_account(books, leg.giver).flags & _ORDERED and orders_over(books, leg.asset, leg.giver) for leg in legs
     )
 
 
 def as_locked(books: Books, row: InstructionRow, judged_ms: int, irrevocable: Moment) -> InstructionRow:
-    """The row with what a lock writes into it."""
+    """Return an instruction's row with the fields that locking it at ``judged_ms`` would set."""
     calendar = require_calendar(books, row.calendar)
     day = calendar.day_of(judged_ms)
     return replace(
@@ -131,7 +131,7 @@ def gather(cycle: Cycle) -> None:
 
 
 def _closed_register(cycle: Cycle, trade: Trade) -> bytes:
-    """Return the asset for whose register a trade has to wait, without the cycle; empty if there is none."""
+    """Return the asset whose closed register makes a trade wait outside the cycle; empty if there is none."""
     if not cycle.place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b""
     assets = [leg.asset for leg in trade.legs]
@@ -162,13 +162,15 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
 
 
 def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
-    """Novates a trade at today's prices, as ``novate_within_caps``."""
+    """Novate a trade at today's prices, with ``novate_within_caps``."""
     books, place, market = cycle.books, cycle.place, cycle.market
     return novate_within_caps(books, place, market, trade, Prices(books, market, place.time_ms))
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
-    """Tries a trade with committed units gross. In the cycle an older trade could get them."""
+    """Try to settle a trade with committed units gross, and return whether it did. In the cycle an older trade could
+    take them.
+    """
     books, (identifier, row, _) = cycle.books, trade
     if row.origin is not Origin.VENUE or not committed_to(books, identifier, row):
         return False
@@ -182,7 +184,9 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
 
 
 def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> bool:
-    """Whether a guaranteed trade is in order, except that a member holds it back or is under an order."""
+    """Return whether a guaranteed trade is valid, except that a member has put it on hold or is under a regulatory
+    order.
+    """
     books, row = cycle.books, trade.row
     if not has_guarantee(books, cycle.market, trade):
         return False
@@ -197,7 +201,7 @@ def _is_stopped_by_a_side(cycle: Cycle, judged: BlockContext, trade: Trade) -> b
 
 
 def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
-    """Moves an instruction from the queue into the cycle. False, and nothing changed, where a limit forbids that."""
+    """Move an instruction from the queue into the cycle. If a limit forbids that, change nothing and return False."""
     books, (identifier, row, legs) = cycle.books, trade
     # A mark copies the journal, which in a forecast holds the whole cycle.
     is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
@@ -253,7 +257,7 @@ def withdraw_promises(books: Books, legs: Sequence[LegRow]) -> None:
 
 
 def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
-    """Delivers the securities and books the cash in the open cycle. False, and nothing changed, where it cannot."""
+    """Deliver the securities and book the cash in the open cycle. If that fails, change nothing and return False."""
     books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
     cash = [leg for leg in legs if leg.asset == market.money]
     if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):
@@ -278,7 +282,7 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
 
 
 def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
-    """Whether all who pay or are paid are members, and no debit would grow beyond its cap or its cover."""
+    """Return whether all payers and payees are members, and no net debit would exceed its cap or its cover."""
     books, market = cycle.books, cycle.market
     if require_asset(books, market.money).flags & _COUNTED:
         return False
@@ -296,7 +300,9 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
 
 
 def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
-    """Moves all legs but those in the money, by way of the instruction's spot, so that statements name it."""
+    """Move all legs that are not in the market's money. They pass through the instruction's spot, so statements name
+    it.
+    """
     spot, outturns = Spot(Bucket.SETTLING, trade.identifier), outturn_assets(books, *trade)
     for leg in trade.legs:
         if leg.asset != money:

@@ -59,7 +59,7 @@ __all__ = ["begin_closing", "close_cycle", "close_out_member", "pay_out_before_r
 
 _RETRY_MS: Final = 60_000
 _MAX_POSTPONED: Final = 128
-"""A close-out looks for its member's trades among so many postponed tasks. If there are more, it waits."""
+"""The limit on postponed tasks that a close-out searches for its member's trades. If there are more, it waits."""
 
 
 def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -72,7 +72,7 @@ def settle_or_net(books: Books, place: BlockContext, reference: bytes) -> int:
         return 1
     cycle = Cycle(books, place, market)
     if cycle.is_closing or market.mode is NettingMode.BOTH:
-        # It keeps its turn in the queue, and lends it to the cycle.
+        # The instruction keeps its place in the queue, and the cycle's work runs in that place.
         schedule(books, row.due_ms, DueKind(row.due_kind), reference)
         if not cycle.is_closing:
             begin_closing(cycle, row.due_ms)
@@ -161,7 +161,7 @@ def begin_closing(cycle: Cycle, due_ms: int) -> None:
 
 
 def _advance(cycle: Cycle) -> int:
-    # Its item is back in the queue before gathering reads that, as in the core, which never takes it out.
+    # Requeue its task before gathering reads the queue, as in the core, which never dequeues it.
     cycle.set_due(cycle.row.due_ms)
     cycle.books.is_closing_cycle = True
     _PHASES[cycle.row.phase](cycle)
@@ -182,7 +182,7 @@ def _pay_in(cycle: Cycle) -> None:
 
 
 def _cover(cycle: Cycle) -> None:
-    """One debtor's shortfall falls on all creditors in proportion, and they get its cover for it."""
+    """Share one debtor's shortfall among all creditors pro rata, and pay them from its cover."""
     books, place, market, position = cycle.books, cycle.place, cycle.market, cycle.first_short()
     if position is None:
         cycle.begin(Phase.PAYING_OUT)
@@ -325,7 +325,9 @@ def _confirm(cycle: Cycle) -> None:
 
 
 def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
-    """Why an instruction was removed: a guard that has come to object to the short leg, else missing units."""
+    """Return the refusal of a removed instruction: that of a guard on the short leg if there is one, else missing
+    units.
+    """
     books, leg = cycle.books, entry.legs[entry.short_leg]
     rule = f"{'gridlock in' if entry.is_gridlocked else 'removed from'} cycle {cycle.market.cycle}"
     refusal = Refused(Reason.INSUFFICIENT_FREE, rule)
@@ -341,7 +343,7 @@ def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
 
 
 def _end(cycle: Cycle) -> None:
-    """The cycle is closed, and the next one opens."""
+    """Close the cycle, and open the next one."""
     books, place, market = cycle.books, cycle.place, replace(cycle.market, cycle=cycle.market.cycle + 1)
     cycle.begin(Phase.CLOSED)
     cycle.set_due(0)

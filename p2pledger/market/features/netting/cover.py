@@ -43,10 +43,11 @@ _ANY_AGE: Final = 2**32
 
 @dataclass(frozen=True, slots=True)
 class Debt(PartRow):
-    """Under a market, a member that did not perform and a creditor, in the market's money: what the creditor is
-    ``owed``, what it ``owes`` in return, and what it has ``recovered`` from the cover. ``unsecured`` is the part of
-    ``owed`` that arose after a regulatory order had reached the cover. ``carried`` and ``carried_gain`` are the parts
-    of ``owed`` and ``owes`` that became obligations (``debts.py``).
+    """The account between a member that failed to perform and one creditor, by market, member and creditor.
+
+    Amounts are in the market's money. The creditor is ``owed`` one, ``owes`` one in return, and has ``recovered`` one
+    from the cover. ``unsecured`` is the part of ``owed`` that arose after a regulatory order had reached the cover.
+    ``carried`` and ``carried_gain`` are the parts of ``owed`` and ``owes`` that became obligations (``debts.py``).
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -71,7 +72,7 @@ class Debt(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class CoverOutturn(PartRow):
-    """Under a market and an asset that a reorganisation has put into its cover. No more of it can be posted."""
+    """Marks an asset that a reorganisation has put into a market's cover. Members cannot post more of it."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 202
@@ -93,7 +94,7 @@ def add_debt(
     *,
     is_secured: bool = True,
 ) -> None:
-    """``owed`` is negative where the creditor owes."""
+    """Add to a creditor's claim on a member. ``owed`` is negative if the creditor owes."""
     key = Debt.key(market.id, debtor, creditor)
     row = books.row(Debt, key) or Debt()
     unsecured = row.unsecured + (0 if is_secured else max(0, owed))
@@ -110,7 +111,7 @@ def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
 
 
 def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[bytes, int, int]]:
-    """(asset, units, haircut) of what an account has pledged, the money first."""
+    """Return (asset, units, haircut) for each asset that an account has pledged as cover, the money first."""
     spot, haircuts = market.cover_spot, haircuts_of(books, market)
     for asset in (each for each in converting_assets(books) if each in haircuts):
         outturns = (key[17:33] for key, _ in books.rows(CoverOutturn, CoverOutturn.prefix(market.id)))
@@ -154,11 +155,11 @@ class Prices:
             return None
 
     def fresh(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
-        """None where the price is stale."""
+        """Return an asset's price less the haircut, or None if the price is stale."""
         return self._price(asset, haircut, self._market.greatest_age)
 
     def newest(self, asset: bytes) -> Fraction | None:
-        """None where no price was ever published."""
+        """Return an asset's latest price, however old, or None if none was ever published."""
         if asset not in self._newest:
             fresh = self.fresh(asset)
             self._newest[asset] = self._price(asset, NO_RATE, _ANY_AGE) if fresh is None else fresh
@@ -175,7 +176,7 @@ class Prices:
             return None
 
     def cover_value(self, account: bytes) -> int:
-        """What the cover of an account counts for. Units with a stale price count for nothing."""
+        """Return the value of an account's cover after haircuts. Units with a stale price count as 0."""
         cover = cover_of(self._books, self._market, account)
         return sum(int(units * (self.fresh(asset, haircut) or 0)) for asset, units, haircut in cover)
 

@@ -58,7 +58,7 @@ __all__ = [
 RowT = TypeVar("RowT", bound=PartRow)
 
 STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
-"""Flags of an asset that nobody can pay in."""
+"""The asset flags under which nobody can pay the asset in."""
 PIECE: Final = 256
 """The cost after which a piece of work ends, unless a block allows less."""
 GATHERING_PIECE: Final = 8
@@ -68,7 +68,7 @@ _INVERTED: Final = bytes(range(255, -1, -1))
 
 
 class Phase(IntEnum):
-    """Where a cycle stands. From PAYING_OUT on nothing can change its result. The numbers stand in rows."""
+    """A cycle's phase. From PAYING_OUT on, nothing can change its result. The numbers are stored in rows."""
 
     OPEN = 0
     GATHERING = 1
@@ -83,11 +83,12 @@ class Phase(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class CycleRow(PartRow):
-    """Under a market and a number (4 bytes).
+    """A netting cycle, by market and 4-byte cycle number.
 
-    ``cursor`` is the last key that the phase is done with; ``payee`` is a second one, for reviewing removals and for
-    paying out. The cycle gathers what is due up to ``until_ms``. ``due_ms`` names its item in the queue (0: none).
-    ``is_before_record``: a record date ended after it became ``irrevocable``, and it counts as settled before that.
+    ``cursor`` is the last key that the phase has processed; ``payee`` is a second one, for reviewing removals and for
+    paying out. The cycle gathers the instructions due up to ``until_ms``. ``due_ms`` is the time of its scheduled task
+    (0: none). ``is_before_record``: a record date ended after it became ``irrevocable``, and it counts as settled
+    before that.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -111,7 +112,7 @@ class CycleRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Net(PartRow):
-    """Under a cycle and a position: what all instructions that entered give and take, and the part of removed ones.
+    """A position's totals in a cycle: the deliveries and receipts of all admitted instructions, and of removed ones.
 
     ``paid_in`` lies in the pay-in spot. Of the net, ``paid`` has changed hands, and ``covered`` was not paid and became
     a claim on cover. ``recommitted`` was paid in as committed units, and has left with removed instructions.
@@ -131,12 +132,12 @@ class Net(PartRow):
 
     @property
     def net(self) -> int:
-        """What the account gets; negative where it owes."""
+        """The account's net receipt; negative for a net debit."""
         return self.takes - self.removed_takes - self.gives + self.removed_gives
 
     @property
     def outstanding(self) -> int:
-        """What of the net has still to change hands."""
+        """The part of the net that has yet to be paid."""
         return abs(self.net) - self.paid - self.covered
 
 
@@ -155,7 +156,7 @@ class Entry(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Short(PartRow):
-    """Under a market and a position that may have paid in less than it owes."""
+    """Marks a position that may have paid in less than it owes, by market and position."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 6
@@ -163,7 +164,7 @@ class Short(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Gives(PartRow):
-    """Under a market, the hash of a position and an inverted rank: what takes units from it, the newest first."""
+    """The index of instructions that debit a position, newest first: by market, position hash and inverted rank."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 7
@@ -171,7 +172,7 @@ class Gives(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Brings(PartRow):
-    """Under a market, the hash of a position and a rank: what is removed and would bring it units, the oldest first."""
+    """The index of removed instructions that credit a position, oldest first: by market, position hash and rank."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 8
@@ -192,14 +193,17 @@ def rank_of(identifier: bytes, row: InstructionRow) -> bytes:
 
 
 def piece_of(books: Books) -> int:
-    """The cost after which one piece of work ends. The core reads the same row, which a vote may have just changed."""
+    """Return the cost after which one step of a close ends.
+
+    The core reads the same parameter row, which a vote may have just changed.
+    """
     budget = books.row(ParameterRow, KEYS["due_per_block"])
     assert budget is not None, "the state is broken: a parameter is missing"
     return min(PIECE, budget.value)
 
 
 def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
-    """position -> what these legs bring it; negative where they take from it."""
+    """Return the net effect of these legs on each position: positive for a receipt, negative for a delivery."""
     effect: dict[bytes, int] = {}
     for leg in legs:
         source, target = leg.asset + leg.giver, leg.asset + leg.taker
@@ -209,7 +213,9 @@ def effect_of(legs: Sequence[LegRow]) -> dict[bytes, int]:
 
 
 def available(books: Books, place: BlockContext, position: bytes, cause: Cause = Cause.OWNER) -> int:
-    """What a position can pay in: its free units, less those of customers, orders and creditors."""
+    """Return the units that a position can pay in: free units, less those of customers, regulatory orders and
+    creditors.
+    """
     asset, account = position[:16], position[16:]
     free, flags = books.holding(asset, account).free, require_asset(books, asset).flags
     if not free or (flags & STOPPED and cause is Cause.OWNER):
@@ -233,7 +239,7 @@ class Cycle:
         assert row is not None, "the state is broken: a market has no cycle"
         self.row = row
         self.cost, self.budget = 0, piece_of(books)
-        # Cash that is netted alone pays for trades that are final: no new use that a quarantine would forbid.
+        # Cash that is netted alone pays for final trades, so it is not a new use that a quarantine would forbid.
         self._cause = Cause.SETTLEMENT if market.mode is NettingMode.CASH else Cause.OWNER
         self._nets = Net.prefix(self.id)
         self._gives, self._brings = Gives.prefix(market.id), Brings.prefix(market.id)
@@ -255,14 +261,14 @@ class Cycle:
             self.row = replace(self.row, irrevocable=Moment(self.place.height, self.place.time_ms))
 
     def set_due(self, time_ms: int) -> None:
-        """Moves its item in the queue to this time; 0 takes it out."""
+        """Reschedule the cycle's task for this time; 0 removes it from the queue."""
         unschedule(self.books, self.row.due_ms, DueKind.CYCLE, self.spot.reference)
         self.row = replace(self.row, due_ms=min(time_ms, U64_MAX))
         if time_ms:
             schedule(self.books, time_ms, DueKind.CYCLE, self.spot.reference)
 
     def page(self, kind: type[RowT], count: int) -> list[tuple[bytes, RowT]]:
-        """Its next nets or entries behind the cursor."""
+        """Return the cycle's next nets or entries after the cursor."""
         return list(islice(self.books.rows(kind, kind.prefix(self.id), self.row.cursor or None), max(1, count)))
 
     # Nets
@@ -274,7 +280,9 @@ class Cycle:
         self.books.put(Net, self._nets + position + _NET_PADDING, row)
 
     def add(self, legs: Sequence[LegRow], sign: int = 1) -> bool:
-        """Counts legs in the nets, or with -1 takes them out. False, and nothing written, if a sum would overflow."""
+        """Add legs to the nets, or subtract them with ``sign`` -1. If a sum would overflow, write nothing and return
+        False.
+        """
         nets: dict[bytes, Net] = {}
         for leg in legs:
             source, target, amount = leg.asset + leg.giver, leg.asset + leg.taker, sign * leg.amount
@@ -288,12 +296,12 @@ class Cycle:
         return True
 
     def room(self, position: bytes) -> int:
-        """How much more a position could give in this cycle."""
+        """Return how many more units a position could deliver in this cycle."""
         row = self.net(position)
         return row.net + row.paid_in + available(self.books, self.place, position, self._cause)
 
     def pay_in(self, position: bytes, row: Net | None = None) -> bool:
-        """Reserves what a position owes, as far as it has it. Returns whether all of it is paid in."""
+        """Reserve a position's net debit, as far as its balance allows. Return whether all of it is paid in."""
         row = row or self.net(position)
         missing = -row.net - row.paid_in
         if missing <= 0:
@@ -341,7 +349,9 @@ class Cycle:
             recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
 
     def is_held(self) -> bool:
-        """Whether a quarantine keeps this cash cycle open: it holds locked trades, or a debtor cannot obtain money."""
+        """Return whether a quarantine keeps this cash cycle open: it holds locked trades, or a debtor cannot obtain
+        money.
+        """
         books, money = self.books, self.market.money
         if holds_locked_trades(books, money):
             return True
@@ -368,7 +378,7 @@ class Cycle:
         self.books.put(Entry, Entry.key(self.id, rank), row)
 
     def index(self, rank: bytes, entry: Entry, on: bool) -> None:
-        """Lists an entry in ``Brings`` if it is removed, else in ``Gives``; or takes it out of there."""
+        """Add an entry to ``Brings`` if it is removed, else to ``Gives``. If ``on`` is false, delete it from there."""
         for position, amount in effect_of(entry.legs).items():
             if entry.is_removed and amount > 0:
                 self.books.write(Table.NETTING, self._brings + _hashed(position) + rank, _BRINGS if on else None)
@@ -377,15 +387,15 @@ class Cycle:
                 self.books.write(Table.NETTING, key, _GIVES if on else None)
 
     def newest_giving(self, position: bytes) -> bytes:
-        """The rank of the newest instruction that takes units from a position with a net debit."""
+        """Return the rank of the newest instruction that debits a position with a net debit."""
         key, _ = next(self.books.rows(Gives, self._gives + _hashed(position)))
         return key[41:].translate(_INVERTED)
 
     def oldest_bringing(self, position: bytes, count: int) -> list[bytes]:
-        """The ranks of the oldest removed instructions that would bring units to a position."""
+        """Return the ranks of the oldest removed instructions that would credit a position."""
         return [key[41:] for key, _ in islice(self.books.rows(Brings, self._brings + _hashed(position)), count)]
 
 
 def _hashed(position: bytes) -> bytes:
-    """A key has no room for both a position and a rank."""
+    """Return a 24-byte hash of a position. A key has no room for both a whole position and a rank."""
     return tagged_hash(OBJECT_TAG, position)[:24]

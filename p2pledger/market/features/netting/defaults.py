@@ -61,7 +61,7 @@ __all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_
 
 @dataclass(frozen=True, slots=True)
 class DefaultRow(PartRow):
-    """Under ``default_id``. ``unpriced`` counts trades that gave no claim because an asset never had a price."""
+    """A member's default, by ``default_id``. ``unpriced`` counts trades that gave no claim for lack of any price."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = DEFAULT_KIND
@@ -82,7 +82,7 @@ def require_default(books: Books, identifier: bytes) -> DefaultRow:
 
 
 def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | None:
-    """The instruction of an item in the queue, if it is one of this market, matched and not locked."""
+    """Return the instruction behind a queued task, if it belongs to this market and is matched and not locked."""
     if due_key[8] not in (DueKind.SETTLE, DueKind.RECYCLE):
         return None
     identifier = due_key[9:]
@@ -93,7 +93,7 @@ def waiting_trade(books: Books, market: MarketRow, due_key: bytes) -> Trade | No
 
 
 def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> bool:
-    """Closes a trade out if a member in default gives in it. Returns whether it did."""
+    """Close out a trade if a defaulted member delivers in it, and return whether it was closed out."""
     failed = [leg.giver for leg in trade.legs if _is_in_default(books, market, leg.giver)]
     if not failed:
         return False
@@ -147,7 +147,7 @@ def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> l
 
 
 def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
-    """Writes what it costs the other members to replace a trade. False where a price is missing."""
+    """Record the other members' costs of replacing a trade. Return False if a price is missing."""
     debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
     if (priced := _priced_legs(books, prices, trade, debtor)) is None:
         return False
@@ -170,7 +170,7 @@ def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Tr
 
 
 def advance_default(books: Books, place: BlockContext, market: MarketRow, identifier: bytes) -> int:
-    """One piece of a close-out; the last one shares the cover. Returns its cost."""
+    """Run one step of a close-out, and return its cost. The last step shares the cover among the creditors."""
     row, budget, cost = require_default(books, identifier), piece_of(books), 0
     keys = [key for key, _ in islice(books.rows(Due, after=row.cursor or None), budget)]
     for key in keys:

@@ -54,12 +54,12 @@ from p2pledger.primitives.schema.forms import since
 
 CLOSED_OUT: Final = "closed out after the default of a member"
 _MAX_REVIEWS: Final = 64
-"""The sides that one operation reviews. Further ones keep the value of their last scheduled review."""
+"""The limit on sides that one operation reviews. Further ones keep the value of their last scheduled review."""
 
 
 @dataclass(frozen=True, slots=True)
 class Guarantee(PartRow):
-    """Under a market, an account and a side: its replacement cost at the last review, or 0 if that was negative.
+    """Keyed by a market, an account and a side: its replacement cost at the last review, or 0 if that was negative.
 
     ``assets`` are those of the side's legs, by which a reorganisation finds it. Older rows get them when reviewed.
     """
@@ -73,7 +73,7 @@ class Guarantee(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class GuaranteeSum(PartRow):
-    """Under a market and an account: the big-endian sum of its ``Guarantee`` rows. A sum of 0 has no row."""
+    """Keyed by a market and an account: the big-endian sum of its ``Guarantee`` rows. A sum of 0 has no row."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 12
@@ -87,7 +87,7 @@ def guaranteed_cost(books: Books, market: MarketRow, account: bytes) -> int:
 
 
 def has_sides(books: Books, market: MarketRow, account: bytes = b"") -> bool:
-    """Return whether an account, or without one any account, has a side that is not released."""
+    """Return whether the account has a guaranteed side that is not released. With no account, whether anybody has."""
     return any(books.rows(Guarantee, Guarantee.prefix(market.id, account)))
 
 
@@ -134,7 +134,8 @@ def note_assets(books: Books, key: bytes) -> None:
 def novate_within_caps(
     books: Books, place: BlockContext, market: MarketRow, trade: Trade, prices: Prices
 ) -> dict[bytes, Trade]:
-    """Novate a guaranteed trade and return each account's side. Return none, and change nothing, beyond a cap.
+    """Novate a guaranteed trade and return each account's side. If a cap would be exceeded, change nothing and return
+    {}.
 
     Without a published price, a venue's trade counts at its own price. Two members could agree on any price, so their
     own trade is then not guaranteed.
@@ -173,7 +174,7 @@ def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
 
 
 def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
-    """Return the row of a failing trade for the caller to write; a side gets a later expiry.
+    """Return the row of a failing trade, for the caller to write. A guaranteed side gets a later expiry.
 
     A side that was agreed directly, or novated under an earlier rules version, counts toward the exposure from now on.
     """
@@ -194,7 +195,10 @@ def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) 
 
 
 def _may_stay_barred(books: Books, place: BlockContext, market: MarketRow, side: Trade, account: bytes) -> bool:
-    """Return whether a side delivers a successor whose rules may never allow that, and can be settled in cash."""
+    """Return whether a side may expire into a cash settlement.
+
+    That is so if it delivers a successor asset whose rules may bar the delivery for good, and its legs have prices.
+    """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     agreed = {leg.asset for leg in agreed_legs(books, side.identifier, side.row)}

@@ -41,7 +41,7 @@ from p2pledger.primitives.names import AssetKind, object_id
 __all__ = ["MOST_NETTED_LEGS", "NOVATED", "Trade", "is_among_members", "is_guaranteed", "novate", "side_id"]
 
 MOST_NETTED_LEGS: Final = 32
-"""An instruction with more legs settles gross."""
+"""The most legs of a netted instruction. One with more settles gross."""
 NOVATED: Final = "replaced by trades with the central counterparty"
 
 
@@ -54,12 +54,12 @@ class Trade(NamedTuple):
 
 
 def is_among_members(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Whether everybody who gives has agreed to the terms of the market."""
+    """Return whether every deliverer is a member of the market, or its central counterparty."""
     return all(leg.giver == market.central_counterparty or member_of(books, market, leg.giver) for leg in legs)
 
 
 def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Whether the central counterparty stands between the sides: members trade securities in the market's money."""
+    """Return whether the central counterparty guarantees the legs: members trade securities in the market's money."""
     central = market.central_counterparty
     if not central or len(legs) > MOST_NETTED_LEGS or any(central in (leg.giver, leg.taker) for leg in legs):
         return False
@@ -68,13 +68,13 @@ def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bo
 
 
 def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
-    """As ``is_guaranteed``, by the legs that were agreed: a transformation neither ends a guarantee nor gives one."""
+    """Return ``is_guaranteed`` for the legs as first agreed. A transformation neither ends nor creates a guarantee."""
     agreed = agreed_legs(books, trade.identifier, trade.row)
     return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
 
 
 def side_id(instruction: bytes, account: bytes) -> bytes:
-    """The identifier of the instruction that replaces an account's side of a trade."""
+    """Return the identifier of the instruction that replaces an account's side of a trade."""
     return object_id(SetNetting.code, account, instruction)
 
 

@@ -41,7 +41,7 @@ def entries_of(
 
 
 def _own_entries(read: Reading, cycle: bytes, accounts: Set[bytes]) -> dict[bytes, Entry] | None:
-    """Seek the entries among the accounts' own instructions, until their legs add up to the gross of their nets.
+    """Find these accounts' entries through their own instructions, stopping once the legs add up to their gross totals.
 
     Return None if a scan of the cycle is cheaper, or if an account receives in an instruction without taking part.
     """

@@ -35,11 +35,11 @@ __all__ = ["remove", "restore"]
 _MOST_EXACT: Final = 12
 _TRIES: Final = 24
 _STEPS_PER_COST: Final = 8
-"""A step of the search reads and writes next to nothing."""
+"""The search steps that count as one unit of cost. A step reads and writes almost nothing."""
 
 
 def remove(cycle: Cycle) -> None:
-    """Phase: step 1."""
+    """Run the phase REMOVING: remove instructions until every net debit is paid in (step 1 above)."""
     while not cycle.is_spent:
         position = cycle.first_short()
         if position is None:
@@ -60,7 +60,7 @@ def remove(cycle: Cycle) -> None:
 
 
 def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
-    """The rank of what is removed for an account: of a guaranteed trade only its own side, else the instruction."""
+    """Return the rank of the entry to remove: the account's own side of a guaranteed trade, else the whole trade."""
     books, entry = cycle.books, cycle.entry(rank)
     if not has_guarantee(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
         return rank
@@ -106,7 +106,7 @@ def _named(entry: Entry) -> bytes:
 
 
 def restore(cycle: Cycle) -> None:
-    """Phase: step 2."""
+    """Run the phase RESTORING: put back the removed instructions that fit (step 2 above)."""
     page, search = cycle.page(Entry, cycle.budget), _Search(cycle)
     if not page and not (cycle.place.has(Gate.REMOVAL_NAMES_ITS_CAUSE) and _review(cycle, search)):
         cycle.begin(Phase.PAYING_OUT)
@@ -163,7 +163,7 @@ def _bring_back(cycle: Cycle, group: list[bytes]) -> None:
 
 
 class _Search:
-    """Looks for removed instructions that fit together. It remembers what it has read until the nets change."""
+    """Searches for removed instructions that can settle together. It caches its reads until the nets change."""
 
     def __init__(self, cycle: Cycle) -> None:
         self._cycle = cycle
@@ -184,7 +184,7 @@ class _Search:
         return self._effects[rank]
 
     def first_short(self, effect: dict[bytes, int]) -> bytes | None:
-        """The first position, in the order of the legs, that could not bear this effect."""
+        """Return the first position, in leg order, that would be short after this effect; None if there is none."""
         for position, amount in effect.items():
             if amount < 0:
                 if position not in self._rooms:
@@ -200,14 +200,14 @@ class _Search:
         return self._helpers[position]
 
     def group_with(self, rank: bytes) -> list[bytes]:
-        """Removed instructions that fit together, this one among them; empty where none are found."""
+        """Return removed instructions, including this one, that can settle together; empty if none are found."""
         self._tries = tries = 2**_MOST_EXACT if self._cycle.row.removed <= _MOST_EXACT else _TRIES
         group = self._extend([rank], self.effect(rank), [rank])
         self._cycle.cost += 1 + (tries - self._tries) // _STEPS_PER_COST
         return group
 
     def _extend(self, group: list[bytes], effect: dict[bytes, int], tried: list[bytes]) -> list[bytes]:
-        """Every larger group that fits has an instruction that brings what is short. No group is tried twice."""
+        """Add instructions that fund the group's first short position until it fits. No group is tried twice."""
         position = self.first_short(effect)
         if position is None:
             return group
@@ -223,7 +223,7 @@ class _Search:
         return []
 
     def to_blame(self, rank: bytes, named: bytes) -> bytes:
-        """Choose among the short positions of a removed instruction. The named one comes first."""
+        """Choose the short position that a removed instruction's fail is attributed to, preferring ``named``."""
         short = [position for position, amount in self.effect(rank).items() if self.first_short({position: amount})]
         short.sort(key=lambda position: position != named)
         if len(short) == 1:
@@ -231,7 +231,8 @@ class _Search:
         return next((position for position in short if self._leads_to_shortfall(position, rank)), short[0])
 
     def _leads_to_shortfall(self, start: bytes, rank: bytes) -> bool:
-        """Return whether the blame passes, without this instruction, to a position that cannot meet its original net.
+        """Return whether a position's shortfall traces back to one that cannot meet its original net, ignoring this
+        entry.
 
         A search that reaches its limit counts as a success.
         """

@@ -32,12 +32,12 @@ from p2pledger.primitives.market.contracts import Eligible
 
 
 def is_in_cycle(books: Books, asset: bytes) -> bool:
-    """Only a closing cycle has nets in a security."""
+    """Return whether a cycle has nets in this security, which is only so while the cycle is closing."""
     return any(any(books.rows(Net, Net.prefix(cycle_id(row, row.cycle), asset))) for _, row in books.rows(MarketRow))
 
 
 def _keep_as_cover(books: Books, place: BlockContext, change: Change, key: bytes, row: Encumbrance) -> None:
-    """The outturns of cover stay cover."""
+    """Make the outturns of pledged cover count as cover too."""
     market = books.row(MarketRow, market_key_of(key[48:])) if row.bucket is Bucket.PLEDGED else None
     if market is not None:
         listed = [Eligible(*each) for each in haircuts_of(books, market).items()]
@@ -51,13 +51,13 @@ def _is_cancelled_in(books: Books, side: bytes, asset: bytes) -> bool:
 
 
 def _review_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """A cancelled side is never transformed, so it is valued while the prices are those of its units."""
+    """Value a cancelled side before the conversion, while prices still match its units. It is never transformed."""
     if _is_cancelled_in(books, key[49:], change.asset):
         review_guarantee(books, place, key[49:])
 
 
 def _release_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """A side that could not be transformed ends at its replacement cost of the record date, or else its last one.
+    """Release a side that could not be transformed, at its replacement cost on the record date, or else its last one.
 
     Before rules version 6 it is always the last one, and a member's gain is lost.
     """
@@ -74,7 +74,7 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
 
 
 def _note_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """A later reorganisation of an outturn must find the transformed side."""
+    """Record a transformed side's new assets, so that a later reorganisation of an outturn finds it."""
     note_assets(books, key)
 
 

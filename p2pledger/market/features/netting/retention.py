@@ -22,7 +22,7 @@ _BATCH: Final = 128
 
 @dataclass(frozen=True, slots=True)
 class CycleRemains(PartRow):
-    """Under a retired cycle that still has nets or entries in the state."""
+    """Marks a retired cycle that still has nets or entries in the state."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 74
@@ -44,7 +44,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: CycleRow | Cycle
 
 
 def needs_of_default(books: Books, place: BlockContext, key: bytes, row: DefaultRow) -> Iterator[Need]:
-    """A close-out values trades on the local day of the default, by whichever publishers the market has by then."""
+    """Keep all prices from the day of a default: its close-out uses whichever publishers the market has by then."""
     if row.ended == NEVER:
         yield Need(EVERY_SUBJECT, row.declared.time_ms // DAY_MS - 1)
 

@@ -88,7 +88,7 @@ def _closes_ms(read: Reading, market: MarketRow) -> int:
 
 
 def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
-    """Yield keys of the queue in order, including those of the instructions of these accounts, or of all."""
+    """Yield keys of queued tasks in order: at least those of these accounts' instructions; without accounts, all."""
     if not (accounts and read.has_indexes):
         return (key for key, _ in read.books.rows(Due))
     keys = (due_key(item.time_ms, item.kind, item.reference) for item in queued_instructions(read, accounts))
@@ -96,7 +96,10 @@ def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
 
 
 def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = None) -> Cycle:
-    """The newest cycle in scratch books. An open cycle of both has gathered what waits, or that of ``accounts``."""
+    """Return the newest cycle in scratch books.
+
+    If it is open and nets both legs, it has gathered the waiting instructions: all, or those of ``accounts``.
+    """
     books, place = Books(read.version), replace(read.place, time_ms=_closes_ms(read, market))
     cycle = Cycle(books, place, market)
     if market.mode is NettingMode.BOTH and not cycle.is_closing:
@@ -156,7 +159,7 @@ def _nets_of(
 
 
 def netting(read: Reading, fields: Fields) -> NettingMarket:
-    """The terms, cycles and members of a market. An open cycle of both counts no instructions here."""
+    """The terms, cycles and members of a market. An open cycle that nets both legs shows no count of instructions."""
     books, market = read.books, _market(read, fields)
     cycle, prices = Cycle(books, read.place, market), Prices(books, market, read.place.time_ms)
     members = []
@@ -192,7 +195,7 @@ def netting(read: Reading, fields: Fields) -> NettingMarket:
 
 
 def cycle_nets(read: Reading, fields: Fields) -> CycleNets:
-    """Gross and net by asset and account, of all or of one party. Of an open cycle: as if nothing were removed.
+    """Gross and net amounts by asset and account, for all or one party. An open cycle is shown without removals.
 
     From rules version 5 on, the forecast for a party enters only that party's instructions.
     """
@@ -294,7 +297,7 @@ def _default_of(read: Reading, market: MarketRow, member: bytes) -> tuple[str, b
 
 
 def netting_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Net debits that are not funded, and caps that their cover is no longer worth."""
+    """Yield a task for each unfunded net debit, and for each cap that exceeds the value of its cover."""
     for _, market in list(read.books.rows(MarketRow)):
         cycle = _forecast(read, market, accounts)
         reference, closes_ms = cycle.spot.reference, cycle.row.due_ms or cycle.place.time_ms

@@ -48,7 +48,7 @@ _MOST_DAYS_AHEAD: Final = 36_525
 
 
 def require(fits: object, what: str) -> None:
-    """``bad_repo``, naming what does not fit."""
+    """Refuse with ``bad_repo`` and the text ``what``, unless ``fits`` is true."""
     if not fits:
         raise Refused(Reason.BAD_REPO, what)
 
@@ -60,7 +60,7 @@ def require_in_force(books: Books, agreement: bytes) -> AgreementRow:
 
 
 def require_day(calendar: CalendarRow, place: BlockContext, day: int) -> int:
-    """A business day whose cut-off is still to come; 0 is today."""
+    """Return the day, or today for 0. Refuse unless it is a business day whose cut-off is still to come."""
     today = calendar.day_of(place.time_ms)
     day = day or today
     require(day <= today + _MOST_DAYS_AHEAD, "the day is more than 100 years ahead")
@@ -72,7 +72,7 @@ def require_day(calendar: CalendarRow, place: BlockContext, day: int) -> int:
 def require_eligible(
     books: Books, place: BlockContext, terms: AgreeRepoTerms, giver: bytes, asset: bytes, units: int
 ) -> None:
-    """The agreement lists the asset, and the other side may hold it: that side may come to own it."""
+    """Refuse collateral unless the agreement lists it and the other side, which may come to own it, may hold it."""
     require(any(each.asset == asset for each in terms.eligible), "the agreement does not list the asset as eligible")
     require(not require_asset(books, asset).flags & AssetFlag.MATURED, f"{asset_text(asset)} has matured")
     require_unrestricted(books, asset, "collateral")
@@ -81,14 +81,17 @@ def require_eligible(
 
 
 def require_covered(prices: Prices, missing: int, what: str) -> None:
-    """``margin_short``, naming the amount."""
+    """Refuse with ``margin_short``, naming the amount, if any cover is missing."""
     if missing > 0:
         decimals = require_asset(prices.books, prices.terms.money).decimals
         raise Refused(Reason.MARGIN_SHORT, f"{what}: {amount_text(missing, decimals)} short")
 
 
 def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledge]) -> None:
-    """An order waits for what a pledge leaves over, so the sides may not enlarge the right that goes before it."""
+    """Refuse if a regulatory order covers one of these pledges.
+
+    The order gets the surplus of a pledge, so the sides may not enlarge the right that ranks before it.
+    """
     for asset, account in sorted({(each.asset, each.account) for each in pledges}):
         for identifier in orders_over(books, asset, account):
             order = books.row(OrderRow, identifier)
@@ -103,7 +106,7 @@ def require_unused(books: Books, identifier: bytes) -> None:
 
 
 def require_unordered_side(books: Books, place: BlockContext, terms: AgreeRepoTerms, account: bytes) -> None:
-    """No order over an account waits for anything that it has pledged under the agreement."""
+    """Refuse if a regulatory order covers anything that an account has pledged under the agreement."""
     if require_account(books, account).flags & AccountFlag.ORDERED:
         pledges = pledges_of(books, terms, repos_under(books, terms.id))
         require_unordered(books, place, [each for each in pledges if each.account == account])

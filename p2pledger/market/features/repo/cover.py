@@ -36,7 +36,7 @@ __all__ = ["Pledge", "Prices", "margin_of", "net_debt", "pledges_of", "shortfall
 
 
 class Prices:
-    """Today's prices under an agreement, in smallest units. Refuses ``stale_price`` where none is young enough."""
+    """Today's prices under an agreement, in smallest units. A missing or old price is refused with ``stale_price``."""
 
     def __init__(self, books: Books, place: BlockContext, terms: AgreeRepoTerms, *, with_haircuts: bool = True) -> None:
         self.books, self.place, self.terms = books, place, terms
@@ -56,7 +56,7 @@ class Prices:
         self._known[asset] = price
 
     def worth(self, asset: bytes, units: int) -> int:
-        """Rounded down."""
+        """Return the value of these units of an asset, rounded down."""
         return int(units * self.of(asset)) if units else 0
 
     def worth_of(self, row: RepoRow) -> int:
@@ -81,7 +81,7 @@ class Pledge:
 
 
 def margin_of(books: Books, terms: AgreeRepoTerms) -> list[Pledge]:
-    """What both sides have pledged under the agreement itself, money first."""
+    """Return the margin that both sides have pledged under the agreement itself, money first."""
     spot = Spot(Bucket.PLEDGED, terms.id)
     return [
         Pledge(account, asset, spot.reference, units)
@@ -92,7 +92,7 @@ def margin_of(books: Books, terms: AgreeRepoTerms) -> list[Pledge]:
 
 
 def pledges_of(books: Books, terms: AgreeRepoTerms, repos: Sequence[RepoRow]) -> list[Pledge]:
-    """The margin, then the collateral of those repos whose title has stayed."""
+    """Return the margin, then the collateral of the running repos without transfer of title."""
     pledged = [row for row in repos if row.is_running and not row.passes_title]
     return margin_of(books, terms) + [
         Pledge(row.seller, asset, row.pledged_under, units)
@@ -103,7 +103,7 @@ def pledges_of(books: Books, terms: AgreeRepoTerms, repos: Sequence[RepoRow]) ->
 
 
 def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
-    """(who owes, how much) when cash, interest, equivalent securities and debts are set off against each other."""
+    """Return (debtor, amount) after setting off cash, interest, equivalent securities and debts."""
     terms, net = prices.terms, 0
     for row in repos:
         if row.is_running:
@@ -117,7 +117,7 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
 
 
 def shortfall(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
-    """(the net debtor, what its pledges do not cover). At most one side is short."""
+    """Return the net debtor, and the amount that its pledges do not cover. At most one side is short."""
     debtor, missing = net_debt(prices, repos)
     for each in pledges_of(prices.books, prices.terms, repos):
         if each.account == debtor:

@@ -18,7 +18,7 @@ __all__ = ["delayed", "retry_ms"]
 
 
 def delayed(books: Books, place: BlockContext, agreement: bytes, before: Delay, failure: Delay) -> Delay:
-    """The delay after another failed try. A side that was not short before gets the whole grace period."""
+    """Return the delay after another failed attempt. A side that was not short before gets the whole grace period."""
     deadline_ms = before.deadline_ms
     if not deadline_ms or any(account not in before.short for account in failure.short):
         terms = require_agreement(books, agreement).terms
@@ -29,7 +29,7 @@ def delayed(books: Books, place: BlockContext, agreement: bytes, before: Delay, 
 
 
 def retry_ms(calendar: CalendarRow, place: BlockContext, delay: Delay) -> int:
-    """Every hour while the market is open, and at the deadline. After that once a business day."""
+    """Return the next retry time: hourly while the market is open, at the deadline, and then once a business day."""
     today = calendar.day_of(place.time_ms)
     if delay.is_overdue or not calendar.is_business_day(today):
         return calendar.next_settlement_ms(0, place.time_ms + 1)

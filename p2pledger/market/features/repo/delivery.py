@@ -37,7 +37,7 @@ __all__ = ["Delivery"]
 
 @dataclass(slots=True)
 class Delivery:
-    """Changes by asset and account, and of pledges by their reference too. ``operation`` is 0 in a scheduled task."""
+    """Collects net changes to holdings and pledges, and then moves them. ``operation`` is 0 in a scheduled task."""
 
     operation: int = 0
     owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
@@ -46,12 +46,12 @@ class Delivery:
     """The events that it settles, for statements. Margin needs none."""
 
     def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
-        """A negative amount goes the other way."""
+        """Add a transfer from ``giver`` to ``taker``. A negative amount goes the other way."""
         self.owned[asset, giver] -= amount
         self.owned[asset, taker] += amount
 
     def pledge(self, asset: bytes, account: bytes, reference: bytes, amount: int) -> None:
-        """A negative amount is released."""
+        """Add a pledge under a reference. A negative amount is a release."""
         self.pledged[asset, account, reference] += amount
 
     def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
@@ -65,7 +65,7 @@ class Delivery:
                     self.pledge(asset, row.seller, row.pledged_under, sign * units)
 
     def make(self, books: Books, place: BlockContext) -> None:
-        """For a transaction: moves everything, or refuses."""
+        """Make all movements, or refuse. For use in transactions."""
         for movement in self._movements(books):
             move(books, place, movement)
 
@@ -99,7 +99,7 @@ class Delivery:
         return found
 
     def _movements(self, books: Books) -> Iterator[Movement]:
-        """Releases come first and new pledges last, so the same units can serve both."""
+        """Yield the net movements: releases first and new pledges last, so that the same units can serve both."""
         pledged, code, purpose = sorted(self.pledged.items()), self.operation, Purpose(self)
         for (asset, account, reference), amount in pledged:
             if amount < 0:

@@ -73,7 +73,9 @@ def _sides(books: Books, identifier: bytes) -> Iterator[bytes]:
 def _open_repo(
     books: Books, place: BlockContext, identifier: bytes, code: int, by: bytes = b""
 ) -> tuple[RepoRow, Prices]:
-    """A repo that both sides, or the one named, may change, with its income noted; and today's prices for it."""
+    """Return an open repo with its income noted, and today's prices. Refuse unless both sides, or ``by``, may change
+    it.
+    """
     row = require_repo(books, identifier)
     require(row.is_open, f"the repo is {row.status.name.lower().replace('_', ' ')}")
     for account in (by,) if by else (row.seller, row.buyer):
@@ -93,7 +95,7 @@ def _change(
 
 
 def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: bytes, units: int = 0) -> RepoRow:
-    """The repo with other collateral; without ``units`` the fewest that cover its cash."""
+    """Return the repo with other collateral. If ``units`` is 0, use the fewest units that cover its cash."""
     require_eligible(prices.books, place, prices.terms, row.seller, asset, 0)
     require(prices.of(asset), f"{asset_text(asset)} is worth nothing")
     units = units or max(1, ceil(row.cash / prices.of(asset)))

@@ -56,7 +56,7 @@ _WHILE_PAYING_MS: Final = 60_000
 
 
 def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[ActionRow]]:
-    """The open corporate actions of the collateral, by asset."""
+    """Return the open corporate actions of these repos' collateral, by asset."""
     assets = sorted({asset for row in repos for asset in row.collateral})
     return {asset: [require_action(books, each) for each in open_actions_of(books, asset)] for asset in assets}
 
@@ -149,7 +149,7 @@ def _limited(place: BlockContext, amount: int) -> int:
 
 
 def current_repos(books: Books, place: BlockContext, agreement: bytes) -> list[RepoRow]:
-    """The open repos of an agreement, caught up."""
+    """Return an agreement's open repos, after processing their past record dates (``caught_up``)."""
     return caught_up(books, place, repos_under(books, agreement))
 
 

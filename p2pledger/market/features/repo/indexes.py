@@ -1,4 +1,4 @@
-"""The indexes of repos, master agreements and debts: those that need somebody, and open ones by asset."""
+"""The indexes of repos, master agreements and debts: those that await an action, and open ones by asset."""
 
 from __future__ import annotations
 

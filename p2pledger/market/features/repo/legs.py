@@ -48,7 +48,7 @@ from p2pledger.primitives.market.repos import (
 __all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
 
 _COST: Final = 8
-"""Of a try to settle one repo, in settled legs."""
+"""The cost of one attempt to settle a repo, in settled legs."""
 _WHILE_CLOSED_MS: Final = 60_000
 
 
@@ -95,7 +95,7 @@ def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> b
 
 
 def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> RepoRow:
-    """The repo without the time that an outage took from a late side: neither its deadline nor its interest ran."""
+    """Return the repo with an outage excluded: a late side's deadline and interest do not run during it."""
     if outage_ms(books, place, row.next_ms) and row.delay.short == (row.seller,):
         row = _skipping(row, calendar.day_of(place.time_ms) - calendar.day_of(row.next_ms))
     return replace(row, delay=row.delay.after_outage(books, place, row.next_ms))
@@ -127,14 +127,16 @@ def _after_backlog(
 
 
 def _skipping(row: RepoRow, days: int) -> RepoRow:
-    """A late repo with its end so many days later, and no interest for them."""
+    """Return a late repo with its end ``days`` later, and no interest for those days."""
     if not row.is_running or row.rate_day or days <= 0:
         return row
     return replace(row, end_day=row.end_day + days, owed_day=row.owed_day + days)
 
 
 def with_late_days(row: RepoRow, today: int) -> RepoRow:
-    """The repo with today as its end, if only its seller has kept it from ending."""
+    """Return the repo with today as its end date, if its seller alone has delayed the end. Interest then keeps
+    accruing.
+    """
     if row.is_running and row.delay.short == (row.seller,) and not row.rate_day:
         return replace(row, end_day=max(row.end_day, today))
     return row
@@ -149,7 +151,7 @@ def _partner(books: Books, row: RepoRow, today: int) -> list[RepoRow]:
 
 
 def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, successor: bytes = b"") -> list[RepoRow]:
-    """What a repo becomes by its next step. What has to move for that is added to the delivery.
+    """Return the repos that result from a repo's next step, and add the required movements to the delivery.
 
     ``successor`` is its identifier after a roll or a change of rate; by default the derived one.
     """
@@ -184,7 +186,7 @@ def _renewed(identifier: bytes, old: RepoRow, day: int, new: RepoRow) -> list[Re
 
 
 def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> bool:
-    """Adds the return of all margin to a delivery if nothing is owed any more; whether that is so."""
+    """If nothing is owed under the agreement, add the release of all margin to the delivery and return True."""
     row = require_agreement(books, agreement)
     if row.open_count or debts_under(books, agreement):
         return False
@@ -210,7 +212,7 @@ def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today:
 
 
 def _hand_on_partner(books: Books, row: RepoRow) -> None:
-    """The partner of a repo that was renewed, or the partner's own successor, is paired with the new one."""
+    """Move a renewed repo's pairing to its successor. If the partner was renewed too, use the partner's successor."""
     if row.successors and row.paired_with:
         partner = books.row(RepoRow, RepoRow.key(row.paired_with))
         if partner is not None and partner.successors:
@@ -236,7 +238,7 @@ def _postpone(
     for row in rows:
         if row.id in lapsed:
             put_repo(books, place, replace(row, status=RepoStatus.CANCELLED))
-        elif lapsed:  # Alone it moves other amounts, which nobody was late with yet.
+        elif lapsed:  # Without its partner it moves other amounts, for which nobody has been late yet.
             put_repo(books, place, replace(row, delay=ON_TIME))
         else:
             put_repo(books, place, row, retry_ms(calendar, place, row.delay))

@@ -38,7 +38,7 @@ from p2pledger.primitives.frozen_records import replace
 __all__ = ["value_agreement"]
 
 _COST: Final = 4
-"""Of a valuation, in settled legs, beside one for each repo, debt and corporate action that it reads."""
+"""The base cost of a valuation in settled legs. Each repo, debt and corporate action that it reads adds one."""
 
 
 def value_agreement(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -69,7 +69,9 @@ def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes,
 
 
 def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
-    """The outturns earn the income of the record dates that have waited for them, and of no earlier ones."""
+    """Set ``noted_ms`` so that the outturns earn the income of record dates that waited for them, and of no earlier
+    ones.
+    """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return replace(row, noted_ms=place.time_ms)
     # Other collateral is caught up only as far as the old asset.
@@ -81,14 +83,14 @@ def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> 
 def _owed(
     books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, agreement: bytes
 ) -> dict[bytes, int]:
-    """The agreement's publishers can price lapsing rights if they quote in the currency of the subscription."""
+    """Return ``owed_for`` these units. The agreement's publishers price lapsing rights quoted in its currency."""
     terms = require_agreement(books, agreement).terms
     publishers = terms.publishers if terms.money[:12] == change.terms.money[:12] else ()
     return owed_for(books, place, change, units, creditor, publishers)
 
 
 def _has_limited_outturn(books: Books, place: BlockContext, change: Change) -> bool:
-    """Collateral passes the rules of an outturn, which units that are merely promised must not."""
+    """Return whether an outturn has holder rules or restrictions that a repo which has not started must not bypass."""
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return False
     rules = {asset: books.row(HolderRules, asset) for asset in change.others}
@@ -113,7 +115,7 @@ def _equivalent(books: Books, place: BlockContext, change: Change, row: RepoRow)
 
 
 def _pledged(books: Books, change: Change, rows: Sequence[RepoRow]) -> Iterator[RepoRow]:
-    """Share what a spot has received among its repos, by their old units."""
+    """Share the outturns that a spot has received among its repos, in proportion to their old units."""
     concerned = [row for row in rows if change.asset in row.collateral]
     received = change.in_spot(books, rows[0].seller, Spot(Bucket.PLEDGED, rows[0].pledged_under))
     for asset in received.keys() - {change.asset}:

@@ -19,7 +19,10 @@ def _finished_ms(books: Books, key: bytes, row: RepoRow) -> int | None:
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
-    """A successor, or the rest of a partial delivery, pledges under this identifier. Orders find that by this row."""
+    """Delete a finished repo, unless a successor or the rest of a partial delivery still pledges under its identifier.
+
+    Regulatory orders find such a pledge through this row.
+    """
     others = repos_under(books, row.agreement) if row.pledged_under == row.id and not row.passes_title else []
     if all(each.pledged_under != row.id for each in others):
         books.put(RepoRow, key, None)
@@ -28,7 +31,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
 
 
 def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
-    """Manufactured income is collected by the terms of its corporate action."""
+    """Keep the corporate action behind a debt of manufactured income, whose terms the collection needs."""
     return needs_of_action(books, row.action)
 
 

@@ -60,7 +60,7 @@ __all__ = [
 ]
 
 MOST_OPEN: Final = 256
-"""Open repos under one agreement. A valuation and a close-out read all of them at once."""
+"""The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
 
 
 def split(total: int) -> tuple[int, bytes]:
@@ -73,21 +73,21 @@ def _joined(field: int, excess: bytes) -> int:
 
 
 class RepoStatus(IntEnum):
-    """Where a repo stands. The numbers stand in rows."""
+    """A repo's status. The numbers are stored in rows."""
 
     PENDING = 0
     RUNNING = 1
     ENDED = 2
     CANCELLED = 3
-    """it never started"""
+    """It never started."""
     REPLACED = 4
-    """by a roll, a change of rate or a novation"""
+    """Replaced by a roll, a change of rate or a novation."""
     CLOSED_OUT = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Delay(Formed):
-    """Why something that is due has not happened. ``short`` names who answers for it, if anybody does.
+    """Why a due step has not happened. ``short`` names the sides at fault, if any.
 
     ``is_overdue`` is set by a try that fails at or after the deadline, never by the clock alone.
     """
@@ -131,7 +131,7 @@ class AgreementRow(PartRow):
     net_payer: bytes = b""
     net_sum: int = 0
     excess: Annotated[bytes, since(5)] = b""
-    """Of ``called`` or ``net_sum`` (``split``); at most one of them is set."""
+    """The part of ``called`` or ``net_sum`` beyond 64 bits (``split``). At most one of the two is set."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
 
@@ -246,7 +246,9 @@ class RepoRow(PartRow):
         return self.start_day if self.is_open else 0
 
     def repurchase_price(self, day: int) -> int:
-        """What the seller owes on a day. Interest is simple, stops at the end day, and is rounded half up."""
+        """Return the amount that the seller owes on a day. Interest is simple, stops at the end date, and rounds half
+        up.
+        """
         return min(self._exact_price(day), U64_MAX)
 
     def amount_due(self, place: BlockContext, day: int) -> int:
@@ -261,10 +263,10 @@ class RepoRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class DebtRow(PartRow):
-    """Money that one side owes: the income of ``units`` from a corporate ``action``, or what a close-out left
-    under rules version 4. Unlike an obligation, it counts in margin, and missing it is a default.
+    """Money that one side owes: the income of ``units`` from a corporate ``action``, or the rest of a close-out under
+    rules version 4. Unlike an obligation, it counts in margin, and missing it is a default.
 
-    Its identifier begins with 16 bytes of the agreement's. It is gone when it is paid.
+    Its identifier begins with 16 bytes of the agreement's. The row is deleted when it is paid.
     """
 
     table: ClassVar[Table] = Table.REPOS
@@ -298,7 +300,7 @@ class DebtRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class AgreementOf(PartRow):
-    """Under an account and an agreement of its own: its key says all."""
+    """The index of master agreements by account. The key holds all its data."""
 
     table: ClassVar[Table] = Table.REPOS
     kind: ClassVar[int] = 4
@@ -306,14 +308,14 @@ class AgreementOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RepoUnder(PartRow):
-    """Under an agreement and an open repo: its key says all."""
+    """The index of open repos by agreement. The key holds all its data."""
 
     table: ClassVar[Table] = Table.REPOS
     kind: ClassVar[int] = 5
 
 
 def derived_id(identifier: bytes, label: bytes) -> bytes:
-    """The identifier of something that the ledger makes from another object."""
+    """Return the identifier of an object that the ledger derives from another one."""
     return hashlib.sha256(b"p2pledger repo part" + identifier + label).digest()
 
 
@@ -358,18 +360,18 @@ def calendar_under(books: Books, agreement: bytes) -> CalendarRow:
 
 
 def repos_under(books: Books, agreement: bytes) -> list[RepoRow]:
-    """The open ones, by identifier."""
+    """Return an agreement's open repos, by identifier."""
     return [require_repo(books, key[33:65]) for key, _ in books.rows(RepoUnder, RepoUnder.prefix(agreement))]
 
 
 def debts_under(books: Books, agreement: bytes) -> list[DebtRow]:
-    """The first ``MOST_OPEN``. Any beyond them are collected all the same, but not netted."""
+    """Return an agreement's first ``MOST_OPEN`` debts. Further ones are still collected, but not netted."""
     found = islice(books.rows(DebtRow, DebtRow.prefix(agreement[:16])), MOST_OPEN)
     return [row for _, row in found if row.agreement == agreement]
 
 
 def debt_of(books: Books, agreement: bytes, payer: bytes, payee: bytes, money: bytes, action: bytes = b"") -> DebtRow:
-    """What a side owes for this cause so far, which may be nothing."""
+    """Return a side's debt for this corporate action so far, or a new row with an amount of 0."""
     identifier = agreement[:16] + derived_id(agreement, payer + action)[:16]
     return books.row(DebtRow, DebtRow.key(identifier)) or DebtRow(identifier, agreement, payer, payee, money, action)
 
@@ -382,13 +384,13 @@ def _requeue(books: Books, kind: DueKind, identifier: bytes, before_ms: int, nex
 
 
 def put_agreement(books: Books, row: AgreementRow, next_ms: int) -> None:
-    """Writes it, to be valued at a time; 0: never."""
+    """Write an agreement, and schedule its valuation for ``next_ms``; 0 for never."""
     _requeue(books, DueKind.REPO_MARGIN, row.terms.id, row.next_ms, next_ms)
     books.put(AgreementRow, AgreementRow.key(row.terms.id), replace(row, next_ms=next_ms))
 
 
 def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
-    """Writes it, to be collected at a time; 0 removes it."""
+    """Write a debt, and schedule its collection for ``next_ms``; 0 deletes it."""
     _requeue(books, DueKind.REPO_DEBT, row.id, row.next_ms, next_ms)
     books.put(DebtRow, DebtRow.key(row.id), replace(row, next_ms=next_ms) if next_ms else None)
 

@@ -40,7 +40,7 @@ __all__ = ["agreement_line", "repo", "repo_line", "repo_tasks", "repos"]
 
 
 def repos(read: Reading, fields: Fields) -> Repos:
-    """A page of a party's master agreements behind ``after``, each with all of its open repos."""
+    """A page of a party's master agreements after ``after``, each with all of its open repos."""
     books, accounts = read.books, read.accounts_for("the repos of", fields.binary("party", 32))
     after = optional(fields, "after")
     known = {key[33:65] for account in accounts for key, _ in books.rows(AgreementOf, AgreementOf.prefix(account))}
@@ -58,7 +58,7 @@ def repos(read: Reading, fields: Fields) -> Repos:
 
 
 def repo(read: Reading, fields: Fields) -> Repos:
-    """One repo, ended or not, with its agreement; told to those who may read one of its sides.
+    """One repo, ended or not, with its agreement, for readers who may read one of its sides.
 
     It is named by its identifier, or by at least the first two bytes of it.
     """
@@ -209,7 +209,7 @@ def _agreement_text(read: Reading, row: AgreementRow) -> str:
 
 
 def repo_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> list[TaskLine]:
-    """Yield the actions that a scheduled task of a repo, agreement or debt requires of these accounts."""
+    """Return the actions that a scheduled task of a repo, agreement or debt requires of these accounts."""
     return [line for line in _tasks(read, item) if line.account in accounts]
 
 

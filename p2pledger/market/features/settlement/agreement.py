@@ -87,7 +87,7 @@ IN_DEFAULT: Final = "an account has defaulted in this market"
 
 
 def take_legs(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[Leg]) -> None:
-    """Adds legs behind those that are there, and enters the instruction with the last one."""
+    """Append legs to an instruction, and enter it once its last leg has arrived."""
     if row.legs_there + len(legs) > row.leg_count:
         raise Refused(Reason.BAD_LEGS, f"{row.leg_count} legs were announced")
     from_venue = row.origin is Origin.VENUE
@@ -142,7 +142,7 @@ def read_converting_assets(books: Books, identifier: bytes) -> None:
 def with_participant(
     books: Books, identifier: bytes, row: InstructionRow, account: bytes, *, affirmed: bool
 ) -> InstructionRow:
-    """The row with one who must agree, unless he stands there already."""
+    """Add an account as a participant, unless it is one already. Return the instruction's row with the new counts."""
     key = affirmation_key(identifier, account)
     if books.row(AffirmationRow, key) is not None:
         return row
@@ -156,7 +156,7 @@ def has_authorised(books: Books, venue: bytes, account: bytes) -> bool:
 
 
 def _enter(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """All legs are there: the instruction is accepted, and finds its counterpart or waits for it."""
+    """Accept an instruction whose legs are complete, and match it with its counterpart or let it wait for one."""
     calendar = require_calendar(books, row.calendar)
     row = moved_on(books, row)
     day = settlement_day(calendar, row.effective_day, place.time_ms, place.rules_version)
@@ -233,7 +233,7 @@ def schedule_reindexing(books: Books, place: BlockContext) -> None:
 def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> int:
     """Scheduled task: matches one instruction that waited at the upgrade, or moves it into the ordered index.
 
-    Under the digest of two parties, it continues their searches instead.
+    If the reference is the digest of two parties, it continues their unfinished searches instead.
     """
     if any(reference):
         return _continue_search(books, place, reference)
@@ -251,7 +251,7 @@ def reindex_unmatched(books: Books, place: BlockContext, reference: bytes) -> in
 
 
 def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
-    """One step of the first unfinished search of two parties. The cost is the legs, plus an eighth of a page."""
+    """Run one step of two parties' first unfinished search. The cost is the legs, plus an eighth of a page."""
     first = next(books.rows(Search, Search.prefix(parties)), None)
     if first is None:
         return 1
@@ -288,9 +288,10 @@ def _join_waiting(
 
 
 def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """The row of a venue's instruction about money alone: who gives affirms it, whatever he authorised the venue to.
+    """Withdraw the automatic affirmations of a venue's instruction that moves only money, and return its row.
 
-    No depository admits money to a venue; one that was switched off everywhere could still empty his account.
+    Each payer must affirm it, whatever it has authorised the venue to do. No depository admits money to a venue, so a
+    venue that was disabled for every security could otherwise still empty the account.
     """
     for account, said in list(participants_of(books, identifier)):
         if said.affirmed and account != row.by:
@@ -300,7 +301,7 @@ def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> 
 
 
 def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matching.Statement:
-    """What an instruction says, as it is compared with others."""
+    """Return an instruction's terms in the form in which matching compares them."""
     legs = legs_of(books, identifier)
     kinds = {asset: require_asset(books, asset).kind for asset in dict.fromkeys(leg.asset for leg in legs)}
     return matching.Statement.of(
@@ -316,7 +317,7 @@ def statement_of(books: Books, identifier: bytes, row: InstructionRow) -> matchi
 
 
 def match_instruction(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """It is matched: from now on it is due at the settlement times of its calendar, from its day on."""
+    """Mark an instruction as matched, and schedule its settlement from its settlement date on."""
     use_limits(books, identifier, row)
     calendar = require_calendar(books, row.calendar)
     place.effort.is_unusual |= calendar.closed_day(row.effective_day) is not None
@@ -336,7 +337,7 @@ def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row
 
 
 def _join(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, other: bytes) -> None:
-    """Two instructions match: one becomes the principal, the other follows."""
+    """Join two matching instructions: one becomes the principal, and the other follows it."""
     other_row = require_instruction(books, other)
     legs, other_legs = legs_of(books, identifier), legs_of(books, other)
     mine_counts = _sells(books, row.by, legs) and not _sells(books, other_row.by, other_legs)
@@ -347,7 +348,7 @@ def _join(books: Books, place: BlockContext, identifier: bytes, row: Instruction
     tail = with_due(books, follower, tail, None, 0)
     same_legs = head.legs_digest == tail.legs_digest
     for account, said in list(participants_of(books, follower)):
-        # Who instructed agrees to the counterpart within the tolerance; others agreed to the legs that they saw.
+        # The sender accepts the counterpart within the tolerance. Others have affirmed only the legs that they saw.
         agrees = account == tail.by or (said.affirmed and same_legs)
         head = _carry(books, principal, head, account, AffirmationRow(agrees, said.held))
     books.put(InstructionRow, follower, replace(tail, pair=principal, is_principal=False))
@@ -360,7 +361,7 @@ def _join(books: Books, place: BlockContext, identifier: bytes, row: Instruction
 
 
 def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
-    """Whether the first cash of these legs goes to this account, or to its party."""
+    """Return whether this account or its party receives the first cash leg, and so is the seller."""
     for leg in legs:
         if require_asset(books, leg.asset).kind is AssetKind.MONEY:
             return same_party(books, by, leg.taker)
@@ -370,7 +371,7 @@ def _sells(books: Books, by: bytes, legs: Sequence[LegRow]) -> bool:
 def _carry(
     books: Books, identifier: bytes, row: InstructionRow, account: bytes, said: AffirmationRow
 ) -> InstructionRow:
-    """What a participant said to the follower counts for the principal too."""
+    """Copy a participant's affirmation and hold from the following instruction of a pair to the principal."""
     row = with_participant(books, identifier, row, account, affirmed=False)
     key = affirmation_key(identifier, account)
     present = require_participant(books, identifier, account)
@@ -386,7 +387,7 @@ def _carry(
 def close(
     books: Books, identifier: bytes, row: InstructionRow, processing: Processing, reason: IsoReason, rule: str = ""
 ) -> None:
-    """Ends an instruction that holds no units: it leaves the queue, and is no longer looked for."""
+    """End an instruction that holds no units, and remove it from the task queue and the matching index."""
     read_converting_assets(books, identifier)
     free_credit(books, identifier, row)
     forget_former_legs(books, identifier, row)

@@ -55,7 +55,9 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 class _Terms:
-    """The causes of an instruction's legs. ``receivers``: by deliverer and asset, leaving out fees if there is more."""
+    """The business causes of an instruction's legs. ``receivers`` is by deliverer and asset, and lists the receivers of
+    fees only if there are no others.
+    """
 
     __slots__ = ("_pending", "receivers", "references")
 
@@ -76,7 +78,10 @@ class _Terms:
             self.receivers |= found
 
     def take_cause(self, movement: Movement, account: bytes) -> BusinessCause:
-        """Return the cause of the next such leg. Legs move in order; a side's price and fee may differ in no more."""
+        """Return the cause of the next leg that fits a movement.
+
+        Legs move in order, and that order may be all that distinguishes a side's price from its fee.
+        """
         return self._pending[delivery_of(movement), account != movement.source].pop()
 
 

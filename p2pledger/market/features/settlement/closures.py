@@ -48,8 +48,10 @@ def moved_on(books: Books, row: InstructionRow) -> InstructionRow:
 
 
 def is_postponed(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Whether a matched instruction that is due now is so on a closed day: then its next attempt is written for the day
-    after. Its present item has left the queue already."""
+    """If a matched instruction is due on a closed day, reschedule it for the next business day and return True.
+
+    Its present task has already left the queue.
+    """
     later = foreseen(books, row)
     if later.due_ms == row.due_ms or later.due_ms <= place.time_ms:
         return False
@@ -59,8 +61,10 @@ def is_postponed(books: Books, place: BlockContext, identifier: bytes, row: Inst
 
 
 def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
-    """The row as it will be when it was due: that of an open instruction that is due on a closed day says already when
-    it is tried instead. Nothing is written."""
+    """Return the row as a closure will change it: an open instruction due on a closed day shows its next attempt.
+
+    Nothing is written.
+    """
     calendar = require_calendar(books, row.calendar)
     if not calendar.closed_days or not row.is_open:
         return row
@@ -80,7 +84,7 @@ def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
 
 
 def has_more_time(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Whether an instruction that is not matched has longer, since its last day is closed: then that is written."""
+    """If an unmatched instruction's last day is closed, postpone its expiry and return True."""
     calendar = require_calendar(books, row.calendar)
     if not calendar.closed_days:
         return False

@@ -66,7 +66,7 @@ def _hidden(scope: Reader, books: Books, venue: bytes, legs: Sequence[LegRow | L
 
 
 def _fees(books: Books, venue: bytes, legs: Sequence[LegRow | Leg], *, is_complete: bool) -> set[int]:
-    """While legs are missing, any cash leg may turn out to be a fee."""
+    """Return the numbers of the fee legs. While legs are missing, any cash leg may turn out to be a fee."""
     is_cash = partial(is_money, books)
     if not is_complete:
         return {index for index, leg in enumerate(legs) if is_cash(leg.asset)}

@@ -19,7 +19,7 @@ from p2pledger.primitives.frozen_records import replace
 
 @dataclass(frozen=True, slots=True)
 class FormerLeg(PartRow):
-    """Under an instruction and a number: a leg for the record dates that end after ``from_ms``, up to ``until_ms``.
+    """Keyed by an instruction and a number: a leg for the record dates that end after ``from_ms``, up to ``until_ms``.
 
     ``redemption`` is the action whose money has replaced it, if that was underfunded.
     """

@@ -29,7 +29,7 @@ from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 from p2pledger.primitives.market.netting import NettingMode
 
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
-"""The counts of a venue's report: the statuses of settlement in their order, then the instructions that ended."""
+"""The outcomes that a venue's report counts: the settlement statuses in order, then cancelled or rejected."""
 _QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
 """An open instruction has one scheduled task of these kinds, unless it is in a netting cycle that is closing."""
 
@@ -92,7 +92,7 @@ def _security_of_consent(books: Books, key: bytes, row: PartialConsent) -> Itera
 
 
 def _security_of_claim(books: Books, key: bytes, row: MarketClaim) -> Iterator[bytes]:
-    """An action does not retire before its claims."""
+    """Yield the security of a market claim's corporate action, which does not retire before its claims."""
     if (action := books.row(ActionRow, ActionRow.key(key[37:69]))) is not None:
         yield action.terms.asset
 

@@ -145,7 +145,7 @@ class InstructRule:
 
 
 def _may_be_overdue(operation: Instruct, calendar: CalendarRow, place: BlockContext) -> bool:
-    """Whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
+    """Return whether an instruction may enter after its settlement date, which it keeps for matching and market claims.
 
     A venue may not: its instructions need no agreement, and the date decides who is entitled to income.
     """
@@ -302,7 +302,7 @@ class CancelRule:
 
 
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Whether all sides of a venue's failing trade want to cancel it. A venue that only takes a fee is no side."""
+    """Return whether all sides of a venue's failing trade want to cancel. A venue that only takes a fee is no side."""
     if not place.has(Gate.SIDES_CANCEL_VENUE_TRADE):
         return False
     if row.origin is not Origin.VENUE or row.settlement is not Settlement.FAILING:

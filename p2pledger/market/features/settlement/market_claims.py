@@ -65,7 +65,8 @@ _BATCH: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class LateLeg(PartRow):
-    """Under a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being noted.
+    """Keyed by a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being
+    noted.
 
     Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``ActionOf`` rows.
     ``noted`` lists the actions that were open at settlement, and may have closed since. ``from_ms`` and ``until_ms``
@@ -91,7 +92,7 @@ class LateLeg(PartRow):
 def note_claims(
     books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
-    """Writes down what a trade that settles now makes its sides owe each other."""
+    """Record the market claims that arise between the sides of a trade that settles now."""
     agreed = cache(partial(agreed_parties, books, row, legs))
     former = former_legs(books, instruction, row)
     forget_former_legs(books, instruction, row)
@@ -154,7 +155,7 @@ def _is_in(action: ActionRow, from_ms: int, until_ms: int) -> bool:
 
 
 def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: ActionRow) -> None:
-    """The trade has delivered the part of a redemption that was paid. The claim to the rest follows it."""
+    """Pass the unpaid part of a redemption on to the trade's receiver, who has got only the paid part."""
     income, terms = payable(redemption.terms, leg.amount), redemption.terms
     rest = redemption.unpaid_part(income) - assign_unpaid(books, place, redemption, leg.giver, leg.taker, income)
     owe(books, place, leg.giver, leg.taker, terms.money, rest, DebtCause.MARKET_CLAIM, terms.id)
@@ -236,21 +237,21 @@ def _is_over(books: Books, place: BlockContext, action: ActionRow) -> bool:
 
 
 def amount_due(books: Books, identifier: bytes, action: ActionRow, claim: MarketClaim) -> int | None:
-    """What is to be passed on now of a corporate action; None while the debtor has not got it."""
+    """Return the income that a claim passes on now, or None while the debtor has not received it."""
     debtor = books.row(Entitled, Entitled.key(identifier, claim.debtor)) or Entitled()
     if action.status is not ActionStatus.PAID or debtor.units < claim.units:
         return None
-    # Rounding may have given him less for all of his units than each part of them would get.
+    # Rounding may have given the debtor less for all its units than their parts would get separately.
     return min(payment_for(action.terms, claim.units), debtor.got)
 
 
 def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> bool:
-    """Whether it can be, and has been."""
+    """Pay a market claim from the debtor's income, if possible, and return whether it was paid."""
     amount = amount_due(books, identifier, action, claim)
     if amount is None:
         return False
     if amount:
-        # Every guard is asked: what an omnibus account got may be its customers' by now.
+        # All guards apply: an omnibus account's income may belong to its customers by now.
         money, cause = action.terms.money, Cause.OWNER
         movement = Movement(
             money, claim.debtor, FREE_SPOT, claim.creditor, FREE_SPOT, amount, cause, 0, Purpose(claim, identifier)
@@ -269,6 +270,6 @@ def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: Act
 
 
 def claims_of(books: Books, instruction: bytes = b"") -> Iterator[tuple[bytes, ActionRow, MarketClaim]]:
-    """(identifier of the corporate action, its row, claim) of what a trade has left open, or of all."""
+    """Yield (action identifier, action, claim) for the open market claims of a trade, or of all trades."""
     for key, claim in books.rows(MarketClaim, MarketClaim.prefix(instruction)):
         yield key[37:69], require_action(books, key[37:69]), claim

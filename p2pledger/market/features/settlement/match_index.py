@@ -44,11 +44,11 @@ from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 MARKER: Final = b"\xff" * 4
 """Sorts the index after the rows that earlier rules versions wrote under whole digests."""
 MAX_SIMILAR: Final = 8
-"""Rows of one reference, or of equal terms, that are compared to name a mismatch."""
+"""The limit on rows with one reference, or equal terms, that are compared to name a mismatch."""
 FREE_SEARCH_STEPS: Final = 64
-"""A step enters a tolerance class, compares a row, or halves a range of cash."""
+"""The search steps without a surcharge. A step enters a tolerance class, compares a row, or halves a range of cash."""
 USUAL_TOLERANCE_BITS: Final = 59
-"""With a greater tolerance, the differences of 16 legs may exceed the core's 64 bits."""
+"""The largest tolerance for the core, in bits. Above it, the differences of 16 legs may exceed 64 bits."""
 _PAGE_INTERVAL_MS: Final = 1_000
 _NO_REFERENCE: Final = bytes(4)
 _ANY_REFERENCE: Final = b"\xff" * 4
@@ -60,7 +60,7 @@ _Match = tuple[int, bytes, Statement]
 
 @dataclass(frozen=True, slots=True)
 class Search(PartRow):
-    """Under the digest of its parties and an instruction: an unfinished search, in one of ``_groups``, after a key."""
+    """An unfinished search, by the digest of its parties and its instruction: one of ``_groups``, and a cursor."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 46

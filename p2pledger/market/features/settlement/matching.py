@@ -52,9 +52,9 @@ __all__ = [
 ]
 
 MOST_COUNTERPARTS: Final = 256
-"""Most counterparts, equal in all mandatory fields, among which the best is sought."""
+"""The limit on counterparts, equal in all mandatory fields, among which the best is sought."""
 MOST_NEIGHBOURS: Final = 32
-"""Most waiting instructions of the counterparty that are compared field by field, to say what differs."""
+"""The limit on the counterparty's waiting instructions that are compared field by field to name a mismatch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,16 +76,16 @@ MATCHING_FIELDS: Final = (
     MatchingField("amounts", "tolerance", "DMON"),
     MatchingField("reference", "optional", "NMAT"),
 )
-"""In the order in which a difference is told."""
+"""The compared fields, in the order in which a mismatch is reported."""
 _mandatory_of: Final = attrgetter(*(field.name for field in MATCHING_FIELDS if field.kind == "mandatory"))
 
 
 @dataclass(frozen=True, slots=True)
 class Statement(TableRow):
-    """MATCHING: what one side says of a trade, as far as it is compared.
+    """MATCHING: the terms of one side's instruction that matching compares.
 
     ``securities`` and ``cash`` are digests over (deliverer, receiver, asset) of the legs in securities and in money,
-    sorted; ``quantities`` and ``amounts`` stand in the same order.
+    sorted; ``quantities`` and ``amounts`` are in the same order.
     """
 
     table: ClassVar[Table] = Table.MATCHING
@@ -115,7 +115,7 @@ class Statement(TableRow):
         tolerance: int,
         legs: Iterable[tuple[Leg, AssetKind]],
     ) -> Self:
-        """From the terms of an instruction and its legs with the kinds of their assets."""
+        """Build a statement from an instruction's terms, and its legs with the kinds of their assets."""
         rows = sorted((kind, leg.giver, leg.taker, leg.asset, leg.amount) for leg, kind in legs)
         sides, amounts = [], []
         for wanted in (AssetKind.SECURITY, AssetKind.MONEY):
@@ -136,22 +136,22 @@ class Statement(TableRow):
         )
 
     def exact_digest(self, *, reverse: bool = False) -> bytes:
-        """Over all mandatory fields; ``reverse``: that of the counterpart's."""
+        """Return the digest of all mandatory fields. With ``reverse``, return the one that the counterpart has."""
         return _digest((*self._sides(reverse), *_mandatory_of(self)))
 
     def parties_digest(self, *, reverse: bool = False) -> bytes:
-        """Over the parties alone."""
+        """Return the digest of the two parties alone."""
         return _digest(self._sides(reverse))
 
     def digests(self, *, reverse: bool = False) -> tuple[bytes, bytes]:
-        """Both of them."""
+        """Return ``exact_digest`` and ``parties_digest``."""
         return self.exact_digest(reverse=reverse), self.parties_digest(reverse=reverse)
 
     def _sides(self, reverse: bool) -> tuple[bytes, bytes]:
         return (self.counterparty, self.by) if reverse else (self.by, self.counterparty)
 
     def agrees(self, other: Statement, name: str) -> bool:
-        """Whether the other side says the same, or near enough, in one field."""
+        """Return whether the other side's value of a field is equal, or within the tolerance."""
         if name == "amounts":
             most = min(self.tolerance, other.tolerance)
             if len(self.amounts) != len(other.amounts):
@@ -168,7 +168,7 @@ def _digest(values: tuple[object, ...]) -> bytes:
 
 
 def find(books: Books, mine: Statement) -> bytes | None:
-    """The instruction of the counterparty that matches, or None."""
+    """Return the counterparty's matching instruction, or None."""
     best: tuple[int, bool, bytes] | None = None
     for looked_at, (key, other) in enumerate(books.rows(Statement, mine.exact_digest(reverse=True))):
         if looked_at == MOST_COUNTERPARTS:
@@ -178,12 +178,12 @@ def find(books: Books, mine: Statement) -> bytes | None:
             found = apart, mine.reference != other.reference, key[32:]
             best = found if best is None else min(best, found)
             if best[:2] == (0, False):
-                break  # Those behind it in the order of identifiers cannot be better.
+                break  # Later identifiers cannot be better.
     return None if best is None else best[2]
 
 
 def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
-    """(instruction, ISO reason) of the counterparty's waiting instruction that agrees in most fields; None: none waits.
+    """Return the counterparty's waiting instruction that agrees in most fields, with an ISO reason; None if none waits.
 
     The reason is that of the first field that differs.
     """
@@ -198,18 +198,18 @@ def nearest(books: Books, mine: Statement) -> tuple[bytes, str] | None:
 
 
 def wait(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Puts an unmatched instruction where its counterpart will look."""
+    """Add an unmatched instruction to MATCHING, where its counterpart will look for it."""
     for digest in mine.digests():
         books.put(Statement, digest + identifier, mine)
 
 
 def strike(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Takes it away from there: it is matched, or was cancelled."""
+    """Remove an instruction from MATCHING, because it is matched or cancelled."""
     for digest in mine.digests():
         books.put(Statement, digest + identifier, None)
 
 
 def strike_counterpart(books: Books, identifier: bytes, mine: Statement) -> None:
-    """Takes the counterpart away that ``find`` has found: it says the same in all mandatory fields."""
+    """Remove the counterpart that ``find`` has found from MATCHING. Its mandatory fields equal those of ``mine``."""
     for digest in mine.digests(reverse=True):
         books.put(Statement, digest + identifier, None)

@@ -94,7 +94,7 @@ MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class _Reason:
-    """``code`` is that of whoever is in the way, if anybody is: ``because_of``."""
+    """A reason code with its sentence. ``code`` is as the blocking accounts, ``because_of``, see it."""
 
     code: str = ""
     sentence: str = ""
@@ -102,14 +102,14 @@ class _Reason:
 
 
 def moved_text(row: InstructionRow) -> str:
-    """That an instruction settles later since its day was closed at short notice; empty where it was not."""
+    """Return a sentence saying that an instruction was moved from a day closed at short notice; empty if it was not."""
     if not row.moved:
         return ""
     return f"moved to {day_text(row.effective_day)} without penalty: {row.moved}"
 
 
 class Standing:
-    """Why one instruction is where it is. What is read for that is read once, however many look at it."""
+    """Explains one instruction's status. It reads the state once, however many readers ask."""
 
     def __init__(self, read: Reading, identifier: bytes, row: InstructionRow) -> None:
         self._read, self._identifier, self._row = read, identifier, row
@@ -117,8 +117,11 @@ class Standing:
 
     @property
     def sentence(self) -> str:
-        """Such as ``the amounts differ, 10,125.50 against 10,152.50``: the own value first. Empty where nothing is to
-        be said. That its day was closed is told for ever, so that nobody takes it for late."""
+        """The explanation, such as ``the amounts differ, 10,125.50 against 10,152.50``, with its own value first.
+
+        It is empty if there is nothing to say. A move from a closed day is always stated, so that nobody takes it for a
+        fail.
+        """
         return "; ".join(filter(None, (self._reason.sentence, self._parts_text(), moved_text(self._row))))
 
     @cached_property
@@ -126,7 +129,10 @@ class Standing:
         return self._read.books.row(Pieces, Pieces.key(self._principal)) or Pieces()
 
     def _parts_text(self) -> str:
-        """Such as ``400 of 1,000 settled earlier in 1 part``; its legs show only the rest."""
+        """Describe earlier partial settlements, such as ``400 of 1,000 settled earlier in 1 part``.
+
+        The instruction's legs show only the remainder.
+        """
         parts, settled = self._pieces.parts, self._pieces.settled
         if not parts:
             return ""
@@ -138,8 +144,7 @@ class Standing:
         return f"{some} of {whole} settled earlier in {count}"
 
     def code(self, reader: bytes) -> str:
-        """The code as this account, or its party, reads it. Who has no part in the trade reads that of who is in the
-        way."""
+        """Return the reason code as this account or its party sees it. An outsider sees the blocking side's code."""
         found, books = self._reason, self._read.books
         is_own = not found.because_of or any(same_party(books, reader, account) for account in found.because_of)
         if is_own or not any(same_party(books, reader, account) for account in self._parties):
@@ -155,13 +160,13 @@ class Standing:
         return self._reason.because_of
 
     def sides(self) -> tuple[SideLine, ...]:
-        """The code that each participant reads."""
+        """Return the reason code as each participant sees it."""
         accounts = [account for account, _ in participants_of(self._read.books, self._principal)]
         return tuple(SideLine(account, self._read.called(account), self.code(account)) for account in accounts)
 
     @cached_property
     def legs(self) -> list[LegRow]:
-        """Those that count: of two instructions that matched, the seller's."""
+        """The legs that settle: of a matched pair, those of the principal, which is the seller's instruction."""
         return legs_of(self._read.books, self._principal)
 
     @cached_property
@@ -205,7 +210,7 @@ class Standing:
         return _Reason(str(row.reason), MEANINGS[row.reason])
 
     def _who(self, said: str) -> tuple[bytes, ...]:
-        """The participants who have said this."""
+        """Return the participants whose ``AffirmationRow`` has the flag ``said`` set."""
         listed = participants_of(self._read.books, self._principal)
         return tuple(account for account, row in listed if getattr(row, said))
 
@@ -213,7 +218,7 @@ class Standing:
         return " and ".join(dict.fromkeys(map(self._read.called, accounts))) or "somebody"
 
     def _unaffirmed(self) -> str:
-        """Who has not affirmed; empty where all have."""
+        """Return a sentence that names the participants who have not affirmed; empty if all have."""
         listed = participants_of(self._read.books, self._principal)
         missing = [account for account, said in listed if not said.affirmed]
         return f"not affirmed by {self._names(missing)}" if missing else ""
@@ -236,7 +241,7 @@ class Standing:
         return _Reason(str(row.reason), told, (leg.giver,))
 
     def _unmatched(self) -> _Reason:
-        """What the counterparty says otherwise, if it says anything."""
+        """Return why an instruction is unmatched: how the counterparty's instruction differs, if there is one."""
         row, books = self._row, self._read.books
         if not row.counterparty:
             return _Reason("OTHR", self._unaffirmed())
@@ -253,7 +258,7 @@ class Standing:
         return _Reason(code, f"{_DIFFERENCES[field.name]}{values}")
 
     def _values(self, field: str, mine: bytes, row: InstructionRow, theirs: bytes, other: InstructionRow) -> str:
-        """What the two say in the field in which they differ, this one first."""
+        """Describe the two instructions' values in the field in which they differ, this one's first."""
         if field in ("trade_day", "settle_day"):
             return _against(day_text(getattr(row, field)), day_text(getattr(other, field)))
         if field in ("reference", "calendar"):
@@ -261,7 +266,7 @@ class Standing:
         kind = AssetKind.SECURITY if field in ("securities", "quantities") else AssetKind.MONEY
         ours, others = self._of_kind(mine, kind), self._of_kind(theirs, kind)
         if field in ("quantities", "amounts"):
-            # They agree in who gives what to whom, so the amounts stand in the same order.
+            # Deliverers, receivers and assets agree, so the amounts are in the same order.
             most = min(row.tolerance, other.tolerance) if field == "amounts" else 0
             for one, two in zip(ours, others, strict=True):
                 if abs(one.amount - two.amount) > most:
@@ -278,14 +283,14 @@ class Standing:
         return leg in visible_legs(self._read.scope, self._read.books, identifier, row)
 
     def _of_kind(self, identifier: bytes, kind: AssetKind) -> list[LegRow]:
-        """The legs in securities or in money, in the order in which they are compared."""
+        """Return the legs in securities or in money, in the order in which they are compared."""
         books = self._read.books
         legs = [leg for leg in legs_of(books, identifier) if require_asset(books, leg.asset).kind is kind]
         return sorted(legs, key=lambda leg: (leg.giver, leg.taker, leg.asset, leg.amount))
 
 
 _CORRECTED: Final[Mapping[str, str]] = MappingProxyType({"NMAT": "OTHR", "NARR": "OTHR"})
-"""What the older rules write where ISO 20022 has no such reason code."""
+"""Replacements for the codes that older rules write, which ISO 20022 does not have."""
 
 
 def _against(mine: str, theirs: str) -> str:
@@ -297,11 +302,11 @@ def _assets_text(legs: Sequence[LegRow]) -> str:
 
 
 def _leg_of(rule: str) -> int | None:
-    """The number of the leg that a rule's name begins with."""
+    """Return the leg number with which a rule's name begins, or None."""
     number = rule.removeprefix("leg ").partition(":")[0]
     return int(number) if rule.startswith("leg ") and number.isdecimal() else None
 
 
 def _without_leg(rule: str) -> str:
-    """The name of a rule without the number of the leg that broke it."""
+    """Return a rule's name without the number of the leg that broke it."""
     return rule if _leg_of(rule) is None else rule.partition(": ")[2]

@@ -183,7 +183,7 @@ def _scale_parts(books: Books, identifier: bytes, row: InstructionRow, old: Sequ
 
 
 def _follow_claim(books: Books, place: BlockContext, change: Change, key: bytes, claim: MarketClaim) -> None:
-    """An ex-dividend buyer passes on the income of the units that its purchase has become by the record date."""
+    """Restate a market claim in new units: an ex-dividend buyer passes on the income of the converted units."""
     action = require_action(books, key[37:69])
     if action.terms.asset == change.asset and action.status is ActionStatus.ANNOUNCED:
         units = min(change.units(claim.units), U64_MAX)
@@ -200,7 +200,7 @@ def _scale_consent(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _scale_limit(books: Books, place: BlockContext, change: Change, key: bytes, row: LimitRow) -> None:
-    """Its usage changes with each trade."""
+    """Scale a limit after a split. Its usage is not scaled here, since each trade's transformation changes it."""
     if change.is_rescaling and key[33:49] == change.asset:
         limit, peak, freed = (_scaled(each, change.kept) for each in (row.limit, row.peak, row.freed))
         books.put(LimitRow, key, replace(row, limit=limit, peak=peak, freed=freed))
@@ -216,7 +216,7 @@ def _end_position(books: Books, place: BlockContext, change: Change, key: bytes,
 
 
 def _follow_position(books: Books, place: BlockContext, change: Change, key: bytes, row: CommitmentRow) -> None:
-    """Its trades have taken their outturns along, so the rest is free."""
+    """Release what is left in a committed position after its trades have taken their outturns."""
     if key[33:49] != change.asset:
         return
     if change.is_rescaling:

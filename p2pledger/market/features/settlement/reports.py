@@ -50,7 +50,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield the tasks of these accounts from open instructions, market claims, limits and penalties."""
-    # What is left of each holding after the instructions that are due earlier.
+    # Each holding's free units after the instructions that are due earlier.
     left: dict[tuple[bytes, bytes], int] = {}
     for item in queued_instructions(read, accounts):
         yield from _instruction_tasks(read, item.reference, accounts, left)
@@ -104,7 +104,7 @@ def _instruction_tasks(
 
 
 def _difference(read: Reading, identifier: bytes, row: InstructionRow, account: bytes) -> str:
-    """How an instruction differs from the one that its counterparty has made himself, if he has made any."""
+    """Describe how an instruction differs from the counterparty's own instruction, if that exists."""
     if account != row.counterparty or row.matched is Matched.MATCHED:
         return ""
     standing = Standing(read, identifier, row)
@@ -119,8 +119,10 @@ def _cover_tasks(
     accounts: set[bytes],
     left: dict[tuple[bytes, bytes], int],
 ) -> Iterator[TaskLine]:
-    """What has to come in before the instruction is tried next. Nothing is reserved for it yet, so what others take
-    that are due before it is gone; what they may bring is not counted on."""
+    """Yield a task for each shortfall that must be covered before the instruction's next attempt.
+
+    Nothing is reserved for it yet, so deliveries of earlier instructions are deducted. Their receipts are not counted.
+    """
     for (giver, asset), needed in needed_free(read, identifier, row).items():
         if giver not in accounts:
             continue
@@ -134,7 +136,7 @@ def _cover_tasks(
 
 
 def _claim_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Income that came to the wrong side of a trade, and that this cannot pass on."""
+    """Yield the market claims of these accounts: income that they received for the other side of a trade."""
     for identifier, action, claim in claims_of(read.books, item.reference):
         account, terms = claim.debtor, action.terms
         if account not in accounts or action.status is not ActionStatus.PAID:
@@ -240,7 +242,7 @@ def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
 
 
 def _unpaid_penalties(read: Reading, accounts: Collection[bytes] | None) -> Iterator[Penalty]:
-    """Without the indexes, those of other accounts are among them."""
+    """Return these accounts' unpaid penalties. Without the indexes, those of other accounts are included."""
     if read.has_indexes:
         return (penalty for _, penalty in read.indexed(UNPAID_PENALTIES, accounts))
     return filter(None, (read.books.row(Penalty, debt.penalty) for _, debt in read.books.rows(Debt)))

@@ -78,7 +78,7 @@ if not TYPE_CHECKING:
 RULES_VERSION: Final = 1
 """Version of the rules of settlement: an instruction keeps the one under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
-"""Business days after the settlement date on which settling is tried again."""
+"""The number of business days after the settlement date on which settlement is retried."""
 
 
 class Processing(IntEnum):
@@ -106,7 +106,7 @@ class Settlement(IntEnum):
 
 
 class IsoReason(StrEnum):
-    """Why an instruction is where it is: names of the ISO 20022 external code sets of securities settlement."""
+    """The reason for an instruction's status, from the ISO 20022 external code sets of securities settlement."""
 
     NONE = ""
     CMIS = "CMIS"
@@ -122,13 +122,13 @@ class IsoReason(StrEnum):
     DDAT = "DDAT"
     """Unmatched: the settlement dates or their calendars differ."""
     NMAT = "NMAT"
-    """Unmatched: the references differ, or somebody who gives has not affirmed."""
+    """Unmatched: the references differ, or a deliverer has not affirmed."""
     FUTU = "FUTU"
     """Pending: waits for its settlement date."""
     CYCL = "CYCL"
     """Pending: waits for the next settlement time."""
     PREA = "PREA"
-    """Pending or failing: a participant holds it back."""
+    """Pending or failing: a participant has put it on hold."""
     LACK = "LACK"
     """Failing: securities are missing."""
     MONY = "MONY"
@@ -140,14 +140,14 @@ class IsoReason(StrEnum):
     NARR = "NARR"
     """Failing: see the rule that is named."""
     CANI = "CANI"
-    """Cancelled by those who instructed it; before that: somebody wants to."""
+    """Cancelled by its parties; while it is still open, a cancellation has been requested."""
     CANS = "CANS"
     """Cancelled by the system."""
 
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """When something happened to an instruction. Height 0: it has not."""
+    """The height and time of an event of an instruction. Height 0 means that it has not happened."""
 
     height: int = 0
     time_ms: int = 0
@@ -169,13 +169,16 @@ class LegRow(TableRow):
 
 
 def leg_key(instruction: bytes, index: int) -> bytes:
-    """The legs of an instruction are neighbours, in order."""
+    """Return a leg's key. The legs of an instruction sort together, in order."""
     return instruction + index.to_bytes(4, "big")
 
 
 @dataclass(frozen=True, slots=True)
 class AffirmationRow(TableRow):
-    """AFFIRMATIONS: what a participant has said. Under a venue's account: that it may instruct for the account."""
+    """AFFIRMATIONS: a participant's affirmation, hold and cancellation request.
+
+    Under a venue's account instead of an instruction, the row authorises that venue to instruct for the account.
+    """
 
     table: ClassVar[Table] = Table.AFFIRMATIONS
 
@@ -185,19 +188,19 @@ class AffirmationRow(TableRow):
 
 
 def affirmation_key(instruction: bytes, account: bytes) -> bytes:
-    """The participants of an instruction are neighbours; so are those who authorised a venue."""
+    """Return the key of an ``AffirmationRow``. The rows of one instruction, or of one venue, sort together."""
     return instruction + account
 
 
 @dataclass(frozen=True, slots=True)
 class InstructionRow(TableRow):
-    """INSTRUCTIONS: the terms as they were instructed, and where the instruction stands.
+    """INSTRUCTIONS: an instruction's terms as entered, and its status.
 
     ``participants``, ``affirmed``, ``holds`` and ``cancels`` count rows of AFFIRMATIONS. ``pair`` is the instruction
     that it was matched with (b"": none). ``settle_from_ms`` is the opening of ``effective_day``, the day on which it
     settles at the earliest; both are fixed when it is locked. ``expires_ms`` is the last ms at which it can be settled
-    unless it is locked. ``due_kind`` and ``due_ms`` name its item in the queue (0: none). ``moved`` names the days that
-    were closed at short notice, from which it moved to a later one: nobody is late for that.
+    unless it is locked. ``due_kind`` and ``due_ms`` identify its scheduled task (0: none). ``moved`` names the days
+    that were closed at short notice, from which it moved to a later one. Such a move is not a fail.
     """
 
     table: ClassVar[Table] = Table.INSTRUCTIONS
@@ -240,7 +243,7 @@ class InstructionRow(TableRow):
 
     @property
     def is_open(self) -> bool:
-        """Whether anything can still happen to it."""
+        """Whether it has not been settled, cancelled or rejected yet."""
         return self.processing <= Processing.ACCEPTED and self.settlement is not Settlement.SETTLED
 
     @property
@@ -264,7 +267,7 @@ class InstructionRow(TableRow):
 
 
 def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
-    """The row of exactly this instruction; ``retired`` or ``unknown_instruction`` where there is none."""
+    """Return an instruction's own row, not its principal's, or refuse with ``retired`` or ``unknown_instruction``."""
     row = books.row(InstructionRow, identifier)
     if row is None:
         raise missing(books, identifier, Reason.UNKNOWN_INSTRUCTION)
@@ -272,7 +275,7 @@ def require_instruction(books: Books, identifier: bytes) -> InstructionRow:
 
 
 def principal_of(books: Books, identifier: bytes) -> tuple[bytes, InstructionRow]:
-    """(identifier, row) of the instruction that stands for this one: itself, or the one that it was matched with."""
+    """Return (identifier, row) of an instruction's principal: itself, or the instruction that it was matched with."""
     row = require_instruction(books, identifier)
     return (identifier, row) if row.is_principal else (row.pair, require_instruction(books, row.pair))
 
@@ -291,7 +294,7 @@ def reference_of_side(
 
 
 def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    """Writes the row of a principal, and into the one that follows it what it has in common."""
+    """Write a principal's row, and copy the shared fields into the row of its matched instruction."""
     books.put(InstructionRow, identifier, row)
     if row.pair:
         follower = require_instruction(books, row.pair)
@@ -316,7 +319,7 @@ def put_instruction(books: Books, identifier: bytes, row: InstructionRow) -> Non
 def with_due(
     books: Books, identifier: bytes, row: InstructionRow, kind: DueKind | None, time_ms: int
 ) -> InstructionRow:
-    """The row with another item in the queue, or none; the queue is written, the row is not."""
+    """Replace an instruction's scheduled task, or remove it if ``kind`` is None. Return the row, unwritten."""
     if row.due_kind:
         unschedule(books, row.due_ms, DueKind(row.due_kind), identifier)
     if kind is None:
@@ -327,7 +330,7 @@ def with_due(
 
 
 def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
-    """The legs that are there, in order. They are numbered without a gap.
+    """Return the legs that an instruction has so far, in order. They are numbered without a gap.
 
     With retention, the second half of a pair has no rows for legs that repeat those of its principal.
     """
@@ -340,18 +343,18 @@ def legs_of(books: Books, identifier: bytes) -> list[LegRow]:
 
 
 def takers_of(books: Books, identifier: bytes) -> set[bytes]:
-    """The accounts to which its legs bring something."""
+    """Return the receivers of an instruction's legs."""
     return {leg.taker for leg in legs_of(books, identifier)}
 
 
 def participants_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, AffirmationRow]]:
-    """(account, what it has said) of those who must agree, in the order of accounts."""
+    """Yield (account, affirmation row) for each participant of an instruction, in account order."""
     for key, row in books.rows(AffirmationRow, identifier):
         yield key[32:], row
 
 
 def require_participant(books: Books, identifier: bytes, account: bytes) -> AffirmationRow:
-    """What a participant has said; ``not_a_participant`` for everybody else."""
+    """Return a participant's affirmation row, or refuse with ``not_a_participant``."""
     row = books.row(AffirmationRow, affirmation_key(identifier, account))
     if row is None:
         raise Refused(Reason.NOT_A_PARTICIPANT)
@@ -359,7 +362,7 @@ def require_participant(books: Books, identifier: bytes, account: bytes) -> Affi
 
 
 def require_open(row: InstructionRow) -> None:
-    """``instruction_closed`` where nothing can happen to it any more; ``cycle_closed`` while a cycle has it."""
+    """Refuse with ``instruction_closed`` if it has ended, or with ``cycle_closed`` while it is in a closing cycle."""
     if not row.is_open:
         raise Refused(Reason.INSTRUCTION_CLOSED, str(row.reason))
     if row.due_kind == DueKind.CYCLE:
@@ -367,17 +370,17 @@ def require_open(row: InstructionRow) -> None:
 
 
 def require_revocable(row: InstructionRow) -> None:
-    """``instruction_closed``, or ``irrevocable`` where it is locked."""
+    """Refuse as ``require_open`` does, or with ``irrevocable`` if the instruction is locked."""
     require_open(row)
     if row.is_locked:
         raise Refused(Reason.IRREVOCABLE)
 
 
 def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version: int = FIRST_RULES) -> int:
-    """The day on which what is meant for ``day`` settles, as the calendar and the block's time say.
+    """Return the day on which an instruction for ``day`` settles, given the calendar and the block's time.
 
-    ``bad_value_date`` where the day is none of business; ``late`` after its cut-off, unless the calendar moves what is
-    late to the next business day.
+    Refuse with ``bad_value_date`` if it is not a business day. After its cut-off, refuse with ``late``, unless the
+    calendar moves late instructions to the next business day.
     """
     if not calendar.is_business_day(day):
         raise day_refused(Reason.BAD_VALUE_DATE, calendar, day, time_ms, rules_version)
@@ -389,24 +392,24 @@ def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version:
 
 
 def day_refused(reason: Reason, calendar: CalendarRow, day: int, time_ms: int, rules_version: int) -> Refused:
-    """That a day cannot be. From rules version 4 on the rule names the next one that can."""
+    """Return the refusal of a settlement date. From rules version 4 on, it names the next possible date."""
     names_day = Gate.NEXT_OPEN_DAY_IN_REFUSAL.applies(rules_version)
     return Refused(reason, calendar.next_open(day, time_ms) if names_day else calendar.title)
 
 
 @lru_cache(maxsize=256)  # Nearly all instructions are for the same few days.
 def expiry_ms(calendar: CalendarRow, day: int) -> int:
-    """Until when what is meant for a day can be settled: the cut-off ``EXPIRY_BUSINESS_DAYS`` later."""
+    """Return the expiry of an instruction for ``day``: the cut-off ``EXPIRY_BUSINESS_DAYS`` later."""
     return min(calendar.cut_off_ms(calendar.business_days_after(day, EXPIRY_BUSINESS_DAYS)), U64_MAX - 1)
 
 
 def leg_rule(index: int, refusal: Refused) -> str:
-    """The name of a rule that one leg breaks."""
+    """Return a refusal's rule name, prefixed with the number of the leg that broke it."""
     return f"leg {index}: {refusal.rule}" if refusal.rule else f"leg {index}"
 
 
 def waiting_reason(calendar: CalendarRow, row: InstructionRow, time_ms: int) -> IsoReason:
-    """Why a matched instruction that nothing is wrong with has not settled yet."""
+    """Return the reason code of a matched instruction that is on hold, or waits for its date or settlement time."""
     if row.holds:
         return IsoReason.PREA
     return IsoReason.FUTU if calendar.day_of(time_ms) < row.effective_day else IsoReason.CYCL

@@ -114,7 +114,7 @@ __all__ = [
 
 
 class LegRefused(Refused):
-    """One leg cannot be: which, and whether it is in money."""
+    """The refusal of one leg, with the leg's number and the kind of its asset."""
 
     def __init__(self, refusal: Refused, index: int, kind: AssetKind) -> None:
         super().__init__(refusal.reason, leg_rule(index, refusal), refusal.missing)
@@ -126,7 +126,7 @@ class LegRefused(Refused):
 
 
 def _require_ready(place: BlockContext, row: InstructionRow) -> None:
-    """That everybody agrees, nobody holds it, and it has not run out."""
+    """Refuse unless the instruction is complete, matched, fully affirmed, not on hold and not expired."""
     require_open(row)
     if row.processing is not Processing.ACCEPTED:
         raise Refused(Reason.BAD_LEGS, f"{row.legs_there} of {row.leg_count} legs are there")
@@ -139,7 +139,7 @@ def _require_ready(place: BlockContext, row: InstructionRow) -> None:
 
 
 def _locked_day(calendar: CalendarRow, row: InstructionRow, place: BlockContext) -> int:
-    """The day on which what is locked now settles: its own; a later one where that has passed or became a holiday."""
+    """Return the settlement date of an instruction locked now: its own, or a later one if that is past or a holiday."""
     day = max(row.effective_day, calendar.day_of(place.as_of_ms))
     return settlement_day(calendar, calendar.business_day_from(day), place.as_of_ms, place.rules_version)
 
@@ -294,8 +294,10 @@ def _require_opened(place: BlockContext, calendar: str, settle_from_ms: int) -> 
 def settle_instruction(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int
 ) -> None:
-    """Settles, and writes the row; locks before where it is not locked. Refused where it cannot be, with half of it
-    written: the caller drops the books."""
+    """Settle an instruction and write its row, locking it first if necessary.
+
+    A refusal may leave it half done, so the caller must discard the books.
+    """
     require_open(row)
     row = moved_on(books, row)
     if row.is_locked:
@@ -335,9 +337,9 @@ def settle_part(
     quantity: int,
     operation: int,
 ) -> None:
-    """Settles so many units of a trade that is not locked, and writes its rest. Refused as ``settle_instruction``."""
+    """Settle ``quantity`` units of an unlocked trade, and write the remainder. It refuses as ``settle_instruction``."""
     _require_ready(place, row)
-    # A limit on the size of a trade is about the whole of it.
+    # A limit on the size of a trade applies to the whole trade, not to the part.
     _judged(books, place, identifier, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
     books.told.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
@@ -346,7 +348,7 @@ def settle_part(
 
 
 def _require_part(books: Books, identifier: bytes, account: bytes) -> None:
-    """That an account has a say in the instruction: venues have it in those that they made, and in no others."""
+    """Refuse unless the account is a participant. A venue is one only in the instructions that it has sent."""
     try:
         require_participant(books, identifier, account)
     except Refused as refusal:
@@ -406,7 +408,7 @@ class SettleRule:
         settle_instruction(books, place, identifier, row, operation.code)
 
 
-# By itself ------------------------------------------------------------------------------------------------------------
+# Scheduled tasks ------------------------------------------------------------------------------------------------------
 
 
 def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -453,7 +455,7 @@ def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
 
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
-    """Settles; or writes nothing, and returns why not."""
+    """Try to settle an instruction. On failure, write nothing and return the refusal."""
     mark = books.mark()
     try:
         settle_instruction(books, place, identifier, row, 0)
@@ -466,7 +468,7 @@ def _attempt(books: Books, place: BlockContext, identifier: bytes, row: Instruct
 
 
 def fail_after_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> int:
-    """As ``mark_failing``, but first settles gross what is covered, if the sides allow it. Returns the added cost."""
+    """Settle the covered part gross if the sides allow it, and mark any rest as failing. Return the added cost."""
     if row.is_locked or short_leg_of(refusal) is None or not _settles_in_part(books, place, identifier, row):
         mark_failing(books, place, identifier, row, refusal)
         return 0
@@ -484,7 +486,7 @@ def short_leg_of(refusal: Refused) -> int | None:
 
 
 def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Settles the greatest part that is covered and allowed; whether there was one."""
+    """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False
     mark = books.mark()
@@ -542,7 +544,7 @@ _ISO_REASONS: Final[Mapping[Reason, IsoReason]] = MappingProxyType(
 
 
 def _iso_reason(refusal: Refused) -> IsoReason:
-    """The ISO 20022 name of what kept an instruction from settling; NARR where only the rule's name says it."""
+    """Return the ISO 20022 reason code for a refusal; NARR if only the rule's name explains it."""
     if refusal.reason is Reason.INSUFFICIENT_FREE and isinstance(refusal, LegRefused):
         return IsoReason.MONY if refusal.kind is AssetKind.MONEY else IsoReason.LACK
     return _ISO_REASONS.get(refusal.reason, IsoReason.NARR)
@@ -573,7 +575,7 @@ def _give_back(books: Books, place: BlockContext, identifier: bytes) -> None:
 
 @dataclass(frozen=True, slots=True)
 class SettlementForecast:
-    """What settling an instruction at ``time_ms`` gives: ``reason`` and ``rule`` as in a receipt."""
+    """The result of settling an instruction at ``time_ms``: ``reason`` and ``rule`` as in a receipt."""
 
     reason: Reason
     rule: str

@@ -32,7 +32,7 @@ def needed_free(read: Reading, identifier: bytes, row: InstructionRow) -> dict[t
 def short_of_legs(
     read: Reading, legs: Iterable[LegRow], committed: Mapping[tuple[bytes, bytes], int] = MappingProxyType({})
 ) -> tuple[ShortLine, ...]:
-    """Who does not have free what he gives by these legs, as things are now; of those whose holdings one may read."""
+    """Return the deliverers whose free and committed units do not cover these legs, where the reader may see them."""
     found = []
     for (giver, asset), needed in given_by(legs).items():
         free = read.books.holding(asset, giver).free + committed.get((giver, asset), 0)

@@ -36,7 +36,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import MOST_LEGS
 
 MAX_ALL_LEGS: Final = 8 * MOST_LEGS
-"""The present and former legs of one instruction together."""
+"""The limit on the present and former legs of one instruction together."""
 
 Outturns = Mapping[int, Mapping[bytes, int]]
 """By the number of a leg: the amount of each asset that replaces it."""
@@ -94,7 +94,10 @@ def transform(
 
 
 def _drop_pending_penalties(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Before today's cut-off, the next attempt decides who is short of the new legs. Earlier days keep their units."""
+    """Delete today's pending penalties before the cut-off: the next attempt decides who is short of the new legs.
+
+    Penalties of earlier days keep their old units.
+    """
     calendar = require_calendar(books, row.calendar)
     day = calendar.day_of(place.time_ms)
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):

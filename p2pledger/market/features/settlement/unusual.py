@@ -29,7 +29,7 @@ from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.reasons import Reason
 
 USUAL_SETTLED_LEGS: Final = 4
-"""The charge of a simple *settle* covers so many: both sides of a trade, and their fees."""
+"""The legs that the charge of a simple *settle* covers: both sides of a trade, and their fees."""
 
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:

@@ -87,14 +87,14 @@ def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
 
 
 def instruction(read: Reading, fields: Fields) -> InstructionStatement:
-    """All about one instruction, with the code that its maker reads."""
+    """The details of one instruction, with the reason code as its sender sees it."""
     identifier = fields.binary("instruction", 32)
     row = _require_instruction(read, identifier)
     return _told(read, identifier, row, Standing(read, identifier, row))
 
 
 def instruction_reasons(read: Reading, fields: Fields) -> InstructionReasons:
-    """The same, and why it is where it is."""
+    """The details of one instruction, with an explanation of its status and each side's reason code."""
     identifier = fields.binary("instruction", 32)
     row = _require_instruction(read, identifier)
     standing = Standing(read, identifier, row)
@@ -146,7 +146,9 @@ def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
 
 
 def forecast(read: Reading, fields: Fields) -> Forecast:
-    """What settling at its time gives: when the ledger tries it next, not before its day, and not in the past."""
+    """The result that an instruction would have at its next settlement attempt, not before its date and not in the
+    past.
+    """
     identifier = fields.binary("instruction", 32)
     row = _require_instruction(read, identifier)
     principal = row if row.is_principal else _require_instruction(read, row.pair)
@@ -173,7 +175,7 @@ def _require_instruction(read: Reading, identifier: bytes) -> InstructionRow:
 
 
 def concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
-    """Whether one may read of a trade: who takes part in it may, and who keeps what moves in it."""
+    """Return whether the reader may see a trade: as a participant, or as a reader of a holding that it moves."""
     scope, books = read.scope, read.books
     if scope.may_read_any(filter(None, (row.by, row.counterparty))):
         return True
@@ -183,21 +185,21 @@ def concerns(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
 
 
 def instructions(read: Reading, fields: Fields) -> InstructionList:
-    """Instructions by identifier behind ``after``: all, or those in which a party takes part."""
+    """A page of instructions by identifier, after ``after``: all, or those in which a party takes part."""
     party, after = optional(fields, "party"), optional(fields, "after")
     found = _listed(read, party, b"", "", after, fields.integer("limit", most=PAGE))
     return InstructionList(tuple(each.line for each in found.lines), found.next)
 
 
 def instruction_list(read: Reading, fields: Fields) -> ReasonList:
-    """The same, each with why it is where it is; of these those that ``by`` made, and those with this reference."""
+    """A page of instructions with explanations of their status, optionally filtered by party, sender and reference."""
     party, by, reference = optional(fields, "party"), optional(fields, "by"), fields.text("reference", most=35)
     after, limit = optional(fields, "after"), fields.integer("limit", most=PAGE)
     return _listed(read, party, by, reference, after, limit)
 
 
 def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes, limit: int) -> ReasonList:
-    """A page of instructions, with the codes that the party reads; those of their makers where none is named."""
+    """Return a page of instructions, with reason codes as the party sees them, or else as their senders do."""
     accounts, makers = set(read.accounts(party) if party else ()), set(read.accounts(by) if by else ())
     lines: list[ReasonLine] = []
     pager, rows = _candidates(read, accounts or makers, reference, after)
@@ -241,7 +243,7 @@ def _takes_part(books: Books, identifier: bytes, row: InstructionRow, accounts: 
 
 
 def venue_report(read: Reading, fields: Fields) -> VenueReport:
-    """What became of a venue's instructions. ``after`` and ``limit`` are for the lines; the counts are of all."""
+    """The outcomes of a venue's instructions. ``after`` and ``limit`` page the lines; the counts cover all."""
     venue, after = fields.binary("venue", 32), optional(fields, "after")
     limit = fields.integer("limit", most=PAGE)
     accounts, counts = set(read.accounts_for("the trades of", venue)), dict.fromkeys(OUTCOMES, 0)

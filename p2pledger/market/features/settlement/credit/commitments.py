@@ -38,7 +38,7 @@ __all__ = ["CommitmentRow", "Position", "end_for_order", "open_position", "retur
 
 @dataclass(frozen=True, slots=True)
 class CommitmentRow(PartRow):
-    """CREDIT, under account, asset and venue: the counters of a position. ``peak`` and ``freed`` as of a limit."""
+    """CREDIT: a position's counters, by account, asset and venue. ``peak`` and ``freed`` are as in ``LimitRow``."""
 
     table: ClassVar[Table] = Table.CREDIT
     kind: ClassVar[int] = 4
@@ -50,7 +50,7 @@ class CommitmentRow(PartRow):
     peak: int = 0
     freed: int = 0
     ends_ms: int = 0
-    """The first ms at which it takes no new trades."""
+    """The time from which it accepts no new trades."""
 
     @property
     def spot(self) -> Spot:
@@ -59,7 +59,7 @@ class CommitmentRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Position(PartRow):
-    """Whose units of which asset are set aside for whom. In CREDIT under the reference of their spot."""
+    """Identifies a committed position: account, asset and venue. It is stored in CREDIT under its spot's reference."""
 
     table: ClassVar[Table] = Table.CREDIT
     kind: ClassVar[int] = 5
@@ -79,23 +79,23 @@ class Position(PartRow):
         books.put(CommitmentRow, CommitmentRow.key(self.account, self.asset, self.venue), row)
 
     def units(self, books: Books, row: CommitmentRow) -> int:
-        """All that lies in its spot."""
+        """Return all units in the position's spot."""
         return amount_in(books, self.asset, self.account, row.spot)
 
     def available(self, books: Books, row: CommitmentRow) -> int:
-        """What is there for new trades: the reserved and the unused part."""
+        """Return the units available for new trades: the reserved and the unused ones."""
         return max(0, self.units(books, row) - row.used)
 
     def unused(self, books: Books, row: CommitmentRow) -> int:
         return max(0, self.available(books, row) - row.reserved)
 
     def set_aside(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
-        """Moves free units in. Refused as by ``move``."""
+        """Move free units into the position. It refuses as ``move`` does."""
         account = self.account
         move(books, place, Movement(self.asset, account, FREE_SPOT, account, row.spot, amount, Cause.OWNER, operation))
 
     def give_back(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
-        """Moves units out to the holder's free ones. No guard refuses that."""
+        """Return units from the position to the holder's free units. No guard refuses that."""
         if amount:
             asset, account = self.asset, self.account
             move(books, place, Movement(asset, account, row.spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
@@ -111,7 +111,7 @@ def new_position(books: Books, place: BlockContext, position: Position) -> Commi
 def open_position(
     books: Books, place: BlockContext, position: Position, calendar_name: str, operation: int
 ) -> CommitmentRow:
-    """The row of a position for today, for the caller to write. One that is open keeps its end."""
+    """Return a position's row for today, for the caller to write. An open position keeps its end time."""
     calendar = require_calendar(books, calendar_name)
     row = position.read(books)
     if row is None:
@@ -129,7 +129,10 @@ def open_position(
 def return_unused(
     books: Books, place: BlockContext, position: Position, row: CommitmentRow, operation: int
 ) -> CommitmentRow:
-    """Writes the row. Ends the position if its day is over or nothing keeps it open, and returns what nobody needs."""
+    """Write a position's row, and release its unused units unless it is capped.
+
+    The position ends if its day is over, or if it is neither capped nor has a reservation.
+    """
     if place.time_ms >= row.ends_ms or not (row.is_capped or row.reserved):
         row = _ended(books, row)
     position.write(books, row)

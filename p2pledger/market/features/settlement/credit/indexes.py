@@ -13,7 +13,7 @@ from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.market.credit import LimitKind
 
 _WIDTH: Final = 54
-"""An account, an asset, and the start of the grantor."""
+"""The bytes of a key that an index entry keeps: an account, an asset, and the start of the grantor."""
 
 
 def grantor_of(key: bytes, row: LimitRow | CommitmentRow) -> bytes:

@@ -58,7 +58,7 @@ _KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, Limi
 
 @dataclass(frozen=True, slots=True)
 class UseRow(PartRow):
-    """CREDIT, under the key of a leg: what it uses of its deliverer's position, and of a limit of each kind.
+    """CREDIT, by leg: the leg's usage of its deliverer's committed position, and of each kind of limit.
 
     A row of zeros is not kept.
     """
@@ -69,14 +69,14 @@ class UseRow(PartRow):
     committed: int = 0
     limits: tuple[int, ...] = (0,) * len(_KINDS)
     counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
-    """Of a leg that has taken this over: deliverer, receiver and venue of the first one. The core leaves such rows
-    alone.
+    """If the leg has inherited this usage: the deliverer, receiver and venue of the original leg. The core leaves such
+    rows to Python.
     """
     drawn: Annotated[int, since(5)] = 0
     """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
 
     def sides(self, row: InstructionRow, leg: LegRow) -> tuple[bytes, ...]:
-        """The deliverer, the receiver and the venue whose counters it uses."""
+        """Return the deliverer, the receiver and the venue whose counters the leg uses."""
         return self.counted_for or (leg.giver, leg.taker, row.by)
 
 
@@ -90,7 +90,7 @@ def _put_use(books: Books, identifier: bytes, index: int, use: UseRow) -> None:
 
 
 def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
-    """(number, leg, what it uses) of the legs that use something."""
+    """Return (leg number, leg, usage) for each leg that uses a position or a limit."""
     if books.is_empty(Table.CREDIT):
         return []
     return [
@@ -151,7 +151,7 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
 
 
 def use_limits(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    """Counts a matched trade against all limits, if its last affirmation has just come; ``over_limit`` beyond one."""
+    """Count a matched trade against all limits once its last affirmation has come, or refuse with ``over_limit``."""
     if row.affirmed != row.participants or books.is_empty(Table.CREDIT):
         return
     for index, leg in enumerate(legs_of(books, identifier)):
@@ -183,13 +183,13 @@ def _use_limit(
         require_within(books, key, limit, amount)
     amount = min(amount, U64_MAX - limit.used)
     if kind is LimitKind.TRUST and books.row(AffirmationRow, affirmation_key(identifier, leg.taker)) is None:
-        return 0  # He has no say in this delivery, so it must not block his own trades.
+        return 0  # The receiver has not agreed to this delivery, so it must not block the receiver's own trades.
     books.put(LimitRow, key, _used(limit, amount))
     return amount
 
 
 def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[tuple[bytes, bytes], int]:
-    """(deliverer, asset) -> the committed units that wait for this trade."""
+    """Return the committed units that are set aside for this trade, by (deliverer, asset)."""
     found: dict[tuple[bytes, bytes], int] = {}
     for _, leg, use in _uses(books, identifier):
         if use.committed:
@@ -200,9 +200,9 @@ def committed_to(books: Books, identifier: bytes, row: InstructionRow) -> dict[t
 
 
 def pass_credit(books: Books, identifier: bytes, row: InstructionRow, piece: bytes, taken: Mapping[int, int]) -> None:
-    """Hands what a trade uses to a piece of it, as far as the piece's amounts go. No counter changes; it never refuses.
+    """Pass a trade's usage to a piece of it, up to the piece's amounts. No counter changes, and it never refuses.
 
-    ``taken``: the number of a leg of the trade -> the number of the piece's leg that stands for it.
+    ``taken`` maps the number of a leg of the trade to the number of the corresponding leg of the piece.
     """
     for index, leg, use in _uses(books, identifier):
         if index not in taken:
@@ -248,7 +248,7 @@ def transform_usage(
 
 
 def _add_usage(books: Books, row: InstructionRow, leg: LegRow, use: UseRow, sign: int) -> UseRow:
-    """Change only the counters' present usage, as far as it fits. Return what was counted."""
+    """Add a leg's usage to the counters, or subtract it, as far as it fits. Return the usage that was counted."""
     committed, limits = use.committed, list(use.limits)
     if committed:
         position, commitment = _position_for(books, row, leg, use)
@@ -282,7 +282,7 @@ def _commit_outturn(
 
 
 def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, operation: int) -> None:
-    """Makes the committed units of a trade free, for the caller to take them. It never refuses."""
+    """Move a trade's committed units to the free units, from which the caller takes them. It never refuses."""
     for index, leg, use in _uses(books, identifier):
         if use.committed:
             position, commitment = _position_for(books, row, leg, use)

@@ -81,7 +81,7 @@ def _position_line(read: Reading, key: bytes, row: CommitmentRow) -> LimitLine:
 
 
 def limit_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Limits that were lowered below what open trades use: the account cannot trade until enough of them settle."""
+    """Yield a notice for each limit that was lowered below its usage. New trades are refused until enough settle."""
     for account in accounts:
         for kind in (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY):
             for key, row in read.books.rows(LimitRow, limit_prefix(kind, account)):
@@ -93,9 +93,9 @@ def limit_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def check_trades(version: core.Version, height: int, time_ms: int, fields: Fields, reader: Reader) -> ChecksAnswer:
-    """Answers a call of pre-trade checks: to the venue, or to who may read all of its accounts.
+    """Answer a batch of pre-trade checks, for the venue or a reader who may read all of its accounts.
 
-    The core tells nothing of an account that has neither authorised the venue nor committed units to it.
+    The core reveals nothing about an account that has neither authorised the venue nor committed units to it.
     """
     venue, accounts = fields.binary("venue", 32), fields.binary("accounts", most=32 * MOST_CHECKS)
     count, odd = divmod(len(accounts), 32)

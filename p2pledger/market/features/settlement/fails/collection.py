@@ -29,7 +29,7 @@ _DEBTS_AT_ONCE: Final = 64
 
 
 def after_cut_off_ms(calendar: CalendarRow, time_ms: int) -> int:
-    """The first ms after the next cut-off that has not passed."""
+    """Return the first millisecond after the next cut-off that has not passed."""
     day = calendar.business_day_from(calendar.day_of(time_ms))
     while calendar.cut_off_ms(day) < time_ms:
         day = calendar.business_day_from(day + 1)
@@ -49,7 +49,7 @@ def note_debt(books: Books, place: BlockContext, calendar: str, instruction: byt
 
 
 def debts_of(books: Books, mandate: bytes, after: bytes = b"") -> Iterator[tuple[bytes, Debt, Penalty]]:
-    """(key, debt, its penalty), oldest first."""
+    """Yield (key, debt, penalty) for a mandate's unpaid penalties, oldest first."""
     for key, debt in books.rows(Debt, Debt.prefix(mandate), after or None):
         penalty = books.row(Penalty, debt.penalty)
         assert penalty is not None, "the state is broken: a debt without its penalty"

@@ -41,7 +41,7 @@ class Outage(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Outages(PartRow):
-    """Under a calendar: its latest outages, ascending and disjoint."""
+    """Keyed by a calendar: its latest outages, ascending and disjoint."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 9
@@ -51,7 +51,8 @@ class Outages(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Watch(PartRow):
-    """Under a calendar and a day (16 bytes each). ``is_last``: the next run is the one after the cut-off.
+    """The schedule of one day's watch, by calendar and day (16 bytes each). ``is_last``: the next run is the one after
+    the cut-off.
 
     ``was_queued``: the previous run waited in a backlog, so blocks were made between the cut-off and ``due_ms``.
     """
@@ -76,7 +77,7 @@ def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
 
 
 def running_days_after(books: Books, calendar: CalendarRow, day: int, count: int) -> int:
-    """As ``CalendarRow.business_days_after``, without the days lost to outages."""
+    """Return the day ``count`` business days after ``day``, skipping the days lost to outages."""
     outages = _outages_of(books, calendar)
     for _ in range(count + 1):
         found = calendar.business_day_from(day)
@@ -153,7 +154,7 @@ def _watch_id(calendar: CalendarRow, day: int) -> bytes:
 
 
 def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
-    """Watch the last hour of a day, unless that has begun."""
+    """Start the watch over a day's last hour, unless it has been started."""
     if books.row(Watch, Watch.key(_watch_id(calendar, day))) is None:
         _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
 
@@ -174,7 +175,7 @@ def _schedule_watch(books: Books, place: BlockContext, calendar: CalendarRow, wa
 
 
 def watch_cut_off(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: one run of a watch."""
+    """Scheduled task: checks whether blocks have paused before a day's cut-off, and schedules the next check."""
     watch = books.row(Watch, Watch.key(reference))
     if watch is None:
         return 1

@@ -57,7 +57,7 @@ _REFERENCE_BYTES: Final = 35
 
 @dataclass(frozen=True, slots=True)
 class PartialConsent(PartRow):
-    """Under an account and an instruction, a security, or nothing. The narrowest one counts."""
+    """An account's consent to partial settlement: for one instruction, one security, or all. The narrowest applies."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 3
@@ -68,7 +68,7 @@ class PartialConsent(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Pieces(PartRow):
-    """Under an instruction: how many parts and allocations were cut from it, and the units that its parts settled."""
+    """Keyed by an instruction: the number of its parts and allocations, and the units that its parts settled."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 4
@@ -80,7 +80,7 @@ class Pieces(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PieceOf(PartRow):
-    """Under a part, an allocation or a novated side: its original. It does not retire before that."""
+    """Links a part, an allocation or a novated side to its original. It does not retire before the original."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 65
@@ -94,7 +94,7 @@ def link_piece(books: Books, piece: bytes, original: bytes) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Trade:
-    """The legs of an instruction that can be cut. ``at`` is the number of its delivery."""
+    """The legs of an instruction that can be split. ``at`` is the number of its securities leg."""
 
     legs: tuple[LegRow, ...]
     at: int
@@ -105,16 +105,18 @@ class Trade:
 
     @property
     def sides(self) -> list[bytes]:
-        """Who has to agree to a cut: everybody who gives, and who receives the securities."""
+        """The accounts that must consent to a split: every deliverer, and the receiver of the securities."""
         return list(dict.fromkeys([*(leg.giver for leg in self.legs), self.delivery.taker]))
 
     def numbers_in_piece(self, quantity: int) -> dict[int, int]:
-        """The number of each leg that has a share in a piece of so many units -> its number in the piece."""
+        """Map the number of each leg that has a share in a piece of ``quantity`` units to its number in the piece."""
         shared = [at for at, leg in enumerate(self.legs) if leg.amount * quantity >= self.delivery.amount]
         return {at: number for number, at in enumerate(shared)}
 
     def cut(self, quantity: int) -> tuple[list[LegRow], Trade]:
-        """(the legs of so many units, the rest). A fee that rounds to nothing is left to the rest."""
+        """Return the legs of a piece of ``quantity`` units, and the remainder. A fee that rounds to 0 stays in the
+        remainder.
+        """
         shares = [(leg, leg.amount * quantity // self.delivery.amount) for leg in self.legs]
         piece = [replace(leg, amount=share) for leg, share in shares if share]
         if len(piece) == 1 < len(self.legs):
@@ -123,7 +125,7 @@ class Trade:
 
 
 def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes = b"") -> Trade:
-    """``bad_part`` where the instruction cannot be cut, or does not deliver ``asset``."""
+    """Return an instruction as a ``Trade``. Refuse ``bad_part`` if it cannot be split or does not deliver ``asset``."""
     legs = legs_of(books, identifier) if row.leg_count <= _MOST_LEGS else []
     found = [at for at, leg in enumerate(legs) if require_asset(books, leg.asset).kind is AssetKind.SECURITY]
     if len(found) != 1:
@@ -136,7 +138,7 @@ def trade_of(books: Books, identifier: bytes, row: InstructionRow, asset: bytes 
 def require_consent(
     books: Books, identifier: bytes, row: InstructionRow, accounts: Iterable[bytes], asset: bytes, quantity: int
 ) -> None:
-    """``bad_part`` unless each of these accounts allows a part of this size."""
+    """Refuse with ``bad_part`` unless each of these accounts allows a part of this size."""
     least = 0
     for account in accounts:
         keys = (PartialConsent.key(account, scope) for scope in (identifier, row.pair or identifier, asset, b""))
@@ -150,7 +152,7 @@ def require_consent(
 
 
 def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:
-    """What a side said about parts of a trade holds for ``heir`` in an instruction that replaces it."""
+    """Copy a side's consent to partial settlement to ``heir``, in a piece that replaces the trade."""
     for source in filter(None, (row.pair, identifier)):
         if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
             books.put(PartialConsent, PartialConsent.key(heir, piece), said)
@@ -159,7 +161,7 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
 def greatest_part(
     books: Books, identifier: bytes, row: InstructionRow, trade: Trade, place: BlockContext | None = None
 ) -> int:
-    """The most units, fewer than all, for which every deliverer has its exact share free or committed to the trade.
+    """Return the largest quantity, less than all, for which every deliverer has its exact share free or committed.
 
     With ``place``, units reserved for debts do not count.
     """

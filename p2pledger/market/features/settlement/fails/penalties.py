@@ -60,7 +60,7 @@ __all__ = ["assess_penalties", "note_fail", "note_part"]
 
 _YEAR_DAYS: Final = 360
 _CANNOT_MOVE: Final = AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.MATURED
-"""Nobody can obtain such an asset, so nobody is at fault for a trade in it."""
+"""The flags under which nobody can obtain an asset, so that nobody is at fault for a fail in it."""
 
 
 def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
@@ -119,7 +119,7 @@ def _is_frozen(books: Books, place: BlockContext, asset: bytes, account: bytes) 
 def _late_legs(
     books: Books, legs: Sequence[LegRow], at_fault: Sequence[bytes]
 ) -> Iterator[tuple[int, bytes, bytes, bool]]:
-    """(leg, debtor, creditor, whether the cash rate applies).
+    """Yield (leg number, debtor, creditor, whether the cash rate applies) for each leg that bears a penalty.
 
     A party pays for the securities that it should deliver. If there are none, it pays for those that it should receive;
     if there are none either, for its payments.
@@ -146,7 +146,7 @@ def _late_legs(
 
 
 def note_part(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """A part has settled: today's pending penalties count only the rest."""
+    """Reduce today's pending penalties to the remaining quantity after a part has settled."""
     legs, day = legs_of(books, identifier), require_calendar(books, row.calendar).day_of(place.time_ms)
     for key, penalty in list(books.rows(Penalty, day_prefix(identifier, day))):
         if penalty.status is PenaltyStatus.PENDING:
@@ -218,7 +218,7 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
 
 
 def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
-    """The penalty with its amount, or waiting for its price."""
+    """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
         value = penalty.quantity * _price(books, calendar, penalty)
     except InvalidInput:
@@ -234,7 +234,7 @@ def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifie
 
 
 def _price(books: Books, calendar: CalendarRow, penalty: Penalty) -> Fraction:
-    """Of a smallest unit, on the day of the fail. The same currency at another bank counts at par."""
+    """Return the price of one smallest unit on the day of the fail. The same currency at another bank counts at par."""
     if instrument_of(penalty.asset) == instrument_of(penalty.money):
         above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
         return Fraction(above, below)

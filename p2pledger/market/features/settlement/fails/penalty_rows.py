@@ -17,7 +17,7 @@ __all__ = ["Debt", "Mandate", "Penalty", "PenaltyStatus", "day_prefix", "mandate
 
 @added_in(5, "LATE")
 class PenaltyStatus(IntEnum):
-    """See ``penalties.py``."""
+    """A penalty's status. ``penalties.py`` explains each."""
 
     PENDING = 0
     UNPRICED = 1
@@ -28,7 +28,7 @@ class PenaltyStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Penalty(PartRow):
-    """Under an instruction, a day (4 bytes), a leg (2) and the debtor.
+    """One day's penalty for one leg, by instruction, day (4 bytes), leg (2 bytes) and debtor.
 
     ``is_delivery``: the debtor failed to deliver securities. ``rate`` is encoded, and counts for ``rate_days`` days.
     ``value`` is the quantity at the reference price; it, ``amount`` and ``paid`` are in ``money``.
@@ -57,15 +57,15 @@ class Penalty(PartRow):
 
 
 def day_prefix(instruction: bytes, day: int) -> bytes:
-    """What the keys of an instruction's penalties for one day begin with."""
+    """Return the key prefix of an instruction's penalties for one day."""
     return Penalty.prefix(instruction, day.to_bytes(4, "big"))
 
 
 @dataclass(frozen=True, slots=True)
 class Mandate(PartRow):
-    """Under ``mandate_id``. An account that owes and has given none has one with a limit of 0.
+    """An account's direct-debit mandate, by ``mandate_id``. A debtor that has given none has a row with a limit of 0.
 
-    ``debited`` was taken on ``day``, which is one of UTC: the owner of a calendar could repeat a day of its own.
+    ``debited`` was taken on ``day``, a UTC day, because the owner of a calendar could make a local day repeat.
     ``after`` is the key of the last debt that a round of collection has looked at; empty between rounds.
     """
 
@@ -82,14 +82,14 @@ class Mandate(PartRow):
 
 
 def mandate_id(account: bytes, calendar: str, money: bytes) -> bytes:
-    """An account has one mandate for each market and money."""
+    """Return the identifier of an account's mandate. It has one for each market and money."""
     code = AuthorisePenalties.code
     return object_id(code, object_id(code, account, calendar_key(calendar)), money)
 
 
 @dataclass(frozen=True, slots=True)
 class Debt(PartRow):
-    """Under a mandate, a day (4 bytes), an instruction and a leg (2): the key of a penalty that is not paid in full."""
+    """The key of a penalty that is not paid in full, by mandate, day (4 bytes), instruction and leg (2 bytes)."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 7

@@ -25,7 +25,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
 
 _MAX_LEGS: Final = 256
-"""The survey does not read the legs of a larger instruction, which therefore holds back every asset."""
+"""The most legs that the survey reads. A larger instruction keeps the old records of every asset."""
 _PRICED: Final = (PenaltyStatus.CHARGED, PenaltyStatus.LAPSED)
 
 
@@ -39,7 +39,10 @@ def _penalty_finished_ms(books: Books, key: bytes, row: Penalty) -> int | None:
 
 
 def _consent_finished_ms(books: Books, key: bytes, row: PartialConsent) -> int | None:
-    """A consent for a security, or for all, is standing data: its scope has at most 16 bytes."""
+    """Return when a consent is finished: at once if its instruction has ended.
+
+    A consent for a security or for all, whose scope has at most 16 bytes, is standing data and never finished.
+    """
     return LONG_AGO_MS if any(key[49:65]) and not _is_open(books, key[33:65]) else None
 
 
@@ -49,13 +52,16 @@ def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
 
 
 def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
-    """It reads the price of its day, from whichever publishers the market has by then."""
+    """Keep the price of an unpriced penalty's day, from whichever publishers the market has by then."""
     if row.status not in _PRICED:
         yield Need(name_digest(asset_text(row.asset)), row.day)
 
 
 def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
-    """A cancelled one counts too: its allocations or novated sides have its dates, and the survey may be past them."""
+    """Keep the records since an unsettled instruction's dates.
+
+    A cancelled one counts too: its allocations or novated sides have its dates, and the survey may have passed them.
+    """
     day = min(row.trade_day, row.settle_day)
     if day >= needed(books).limit_day or row.settlement is Settlement.SETTLED or not row.is_principal:
         return
@@ -67,7 +73,7 @@ def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: Ins
 
 
 def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
-    """A leg of a trade across ledgers has no dates, only its period."""
+    """Keep the records since a late leg's dates. A leg of a trade across ledgers has no dates, so its period counts."""
     yield Need(row.asset, min(row.trade_day, row.settle_day) or max(0, row.from_ms // DAY_MS - 2))
 
 

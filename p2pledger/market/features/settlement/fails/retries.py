@@ -46,7 +46,10 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
-    """In a backlog, a list stays valid until the queue reaches the task that deletes it."""
+    """Return the context in which a waiting list is checked.
+
+    In a backlog, a list stays valid until the queue reaches the task that deletes it.
+    """
     backlog = backlog_of(books)
     if backlog is None or not backlog.first_ms <= until_ms < place.time_ms:
         return place
@@ -81,7 +84,7 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
 
 
 def _may_settle_gross(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bool:
-    """Trades of the central counterparty or of a member in default are left to the next cycle."""
+    """Return whether a trade may settle gross. Those of the central counterparty or a defaulter wait for a cycle."""
     accounts = {account for leg in legs for account in (leg.giver, leg.taker)}
     members = (member_of(books, market, account) for account in accounts)
     return market.central_counterparty not in accounts and not any(each and each.is_in_default for each in members)

@@ -20,7 +20,7 @@ _MINUTE_MS: Final = 60_000
 
 @dataclass(frozen=True, slots=True)
 class FailRulesRow(PartRow):
-    """Under a calendar: its rules, without their ``securities``."""
+    """Keyed by a calendar: its rules, without their ``securities``."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 1
@@ -30,7 +30,7 @@ class FailRulesRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class CategoryRow(PartRow):
-    """Under a calendar and a security."""
+    """A security's penalty category, by calendar and security."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 2
@@ -39,13 +39,13 @@ class CategoryRow(PartRow):
 
 
 def fail_rules_of(books: Books, calendar: str) -> SetFailRules | None:
-    """None where the market has set none."""
+    """Return a market's rules for fails, or None if it has set none."""
     row = books.row(FailRulesRow, FailRulesRow.key(calendar_key(calendar)))
     return None if row is None else row.terms
 
 
 def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
-    """The encoded rate of a security: of the category named for it, else the first that fits its CFI, else the last."""
+    """Return a security's encoded penalty rate: of its named category, else the first to fit its CFI, else the last."""
     named, cfi = books.row(CategoryRow, CategoryRow.key(calendar_key(rules.calendar), asset)), class_of(books, asset)
     fitting = [each for each in rules.rates if named is not None and each.category == named.category]
     fitting += [each for each in rules.rates if each.cfi and cfi.startswith(each.cfi)]
@@ -60,7 +60,7 @@ def open_day(calendar: CalendarRow, time_ms: int) -> int | None:
 
 
 def next_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """When a trade for ``day`` is tried again that has just failed: at the next retry, cycle or settlement time."""
+    """Return the time of a failed trade's next attempt: the next retry, cycle or settlement time from ``day`` on."""
     again_ms, today = next_cycle_ms(books, calendar, day, time_ms + 1), calendar.day_of(time_ms)
     rules = fail_rules_of(books, calendar.name)
     if rules is None or not rules.retry_minutes or today < day or not calendar.is_business_day(today):

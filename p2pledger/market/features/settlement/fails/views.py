@@ -30,7 +30,7 @@ __all__ = ["buy_in_tasks", "debt_tasks", "fail_rules", "penalties", "price_tasks
 
 
 def fail_rules(read: Reading, fields: Fields) -> FailRules:
-    """What a late trade costs in a market."""
+    """A market's rules for late trades: penalty rates, retries and the buy-in day."""
     calendar = fields.text("calendar", most=16)
     rules = fail_rules_of(read.books, calendar)
     if rules is None:
@@ -80,7 +80,7 @@ def _line(read: Reading, identifier: bytes, row: InstructionRow, penalty: Penalt
 def buy_in_tasks(
     read: Reading, identifier: bytes, row: InstructionRow, about: str, accounts: set[bytes]
 ) -> Iterator[TaskLine]:
-    """Where the seller was last at fault: the buyer's task to buy elsewhere, and the seller's warning."""
+    """If the seller was at fault last, yield the buyer's task to buy in, and a warning for the seller."""
     books = read.books
     rules = fail_rules_of(books, row.calendar) if row.settlement is Settlement.FAILING else None
     if rules is None or not rules.buy_in_days:
@@ -103,7 +103,7 @@ def buy_in_tasks(
 
 
 def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Return the tasks of these accounts as publishers. Other accounts read no penalty."""
+    """Return the missing prices that these accounts must publish. If none is a publisher, no penalty is read."""
     if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
         return iter(())
     if not read.place.has(Gate.VIEW_INDEXES):
@@ -116,7 +116,7 @@ def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> Iterator[TaskLine]:
-    """The reference prices that penalties wait for, each once. They name no trade, which publishers may not read."""
+    """Yield one task for each reference price that penalties lack. It names no trade: publishers may not read it."""
     missing: dict[tuple[bytes, bytes, int], int] = {}
     for item in items:
         row = read.books.row(InstructionRow, item.reference)
@@ -131,7 +131,7 @@ def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> It
 
 
 def debt_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Penalties that an account owes, and why they are not paid."""
+    """Yield a task for the penalties that an account owes, with the reason why they are unpaid."""
     for key, mandate in read.indexed(MANDATES, accounts):
         owed = sum(penalty.amount - penalty.paid for _, _, penalty in debts_of(read.books, key[1:33]))
         if not owed:

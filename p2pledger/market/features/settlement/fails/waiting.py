@@ -45,7 +45,9 @@ and forth until both are settled."""
 
 @dataclass(frozen=True, slots=True)
 class Waiting(PartRow):
-    """Under ``holding_id``, ``until_ms`` (8 bytes), ``needed`` (8) and ``instruction``. The units must be free."""
+    """A failing instruction that waits for free units, by ``holding_id``, ``until_ms``, ``needed`` (8 bytes each for
+    these two) and ``instruction``.
+    """
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 8
