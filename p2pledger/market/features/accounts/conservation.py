@@ -21,8 +21,8 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One place where the books do not add up. ``account`` is None where the whole asset is meant; ``asset`` ends with
-    four zero bytes where an instrument is meant in all of its registers.
+    """One discrepancy in the books. ``account`` is None if it concerns a whole asset. ``asset`` ends with four zero
+    bytes if it concerns an instrument in all of its registers.
     """
 
     asset: bytes
@@ -33,12 +33,12 @@ class Finding:
 
 
 def check_conservation(version: Readable) -> list[Finding]:
-    """Whether the books add up; an empty list means that they do.
+    """Return the discrepancies in the books. It reads every row, so it is for tests and audits.
 
-    For each asset, free and locked over all holdings make issued less redeemed, and what came from other registers less
-    what went there; for each instrument, what came into its registers is what went out of them; for each holding, its
-    locks and encumbrances make its locked amount; nothing is held or locked that is not in the books; counted holders
-    and the shares in omnibus accounts are what the holdings say. It reads every row: for checks, not for clients.
+    For each asset, the free and locked units of all holdings must equal the units issued less redeemed, plus the net
+    transfers from other registers. For each instrument, transfers into and out of its registers must cancel. For each
+    holding, its locks and encumbrances must sum to its locked amount. Every holding and lock must be in the books, and
+    holder counts and omnibus allocations must agree with the holdings.
     """
     findings: list[Finding] = []
     held: dict[bytes, int] = {}

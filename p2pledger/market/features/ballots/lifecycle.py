@@ -62,7 +62,7 @@ _PAGE: Final = 128
 
 
 def fits(votes: int, multiplier: int) -> bool:
-    """Return whether a class with so many votes can be counted. ``U64_MAX`` stands for any larger number."""
+    """Return whether a class's votes times the multiplier fit in 64 bits. ``U64_MAX`` stands for any larger number."""
     return votes * multiplier < U64_MAX
 
 
@@ -155,7 +155,10 @@ def _resume_counts(books: Books, place: BlockContext, start: bytes) -> None:
 
 
 def _open(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) -> None:
-    """A backlog, outage or stop must not cost the holders their vote, so a late opening postpones the close."""
+    """Open a vote, or void it if its votes overflow.
+
+    A late opening postpones the close, so that a backlog, outage or stop does not cost the holders their vote.
+    """
     if all(fits(tally.eligible, row.terms.multiplier) for tally in tallies_of(books, identifier)):
         was_stopped = is_hit(books, row.record_ms) and row.record_ms < resumed_ms(books)
         voting_ms = min(DAY_MS, row.closes_ms - row.record_ms) if was_stopped else MIN_VOTING_MS
@@ -168,7 +171,7 @@ def _open(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) ->
 
 
 def _delete(books: Books, identifier: bytes, kinds: Iterable[type[PartRow]], limit: int) -> int:
-    """Delete up to so many of a vote's rows of these kinds, and return their number."""
+    """Delete up to ``limit`` of a vote's rows of these kinds, and return their number."""
     count = 0
     for kind in kinds:
         for key, _ in list(islice(books.rows(kind, kind.prefix(identifier[:STEM])), limit - count)):

@@ -18,7 +18,7 @@ class Threshold(NamedTuple):
     is_strict: bool
 
     def is_reached(self, votes: Fraction | int, of: Fraction | int) -> bool:
-        """No threshold is reached without a vote."""
+        """Return whether ``votes`` out of ``of`` reach the threshold. Zero votes never do."""
         needed = self.fraction * of
         return votes > 0 and (votes > needed if self.is_strict else votes >= needed)
 

@@ -22,17 +22,17 @@ from p2pledger.primitives.reasons import Reason
 STEM: Final = 16
 VOTER_KEY: Final = 47
 INSTRUMENT: Final = 12
-"""The bytes of an asset that are the same in all registers."""
+"""The length of the prefix of an asset's identifier that is the same in all registers."""
 
 
 class VoteStatus(IntEnum):
     CALLED = 0
-    """until the holders of record are known"""
+    """The holders of record are not known yet."""
     OPEN = 1
     CLOSED = 2
     WITHDRAWN = 3
     VOID = 4
-    """the votes of a class do not fit 64 bits"""
+    """The votes of a class do not fit in 64 bits."""
 
 
 class Capacity(IntEnum):
@@ -120,7 +120,9 @@ class Proxy(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class VotesFor(PartRow):
-    """The index of proxies and customers, under the stem, the first 16 bytes of such an account, and its voter."""
+    """Lists the voters for which an account is the proxy or the customer, by stem, the account's first 16 bytes and
+    voter.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 115
@@ -161,7 +163,7 @@ def ballot_key(identifier: bytes, voter: Voter, share_class: int) -> bytes:
 
 
 def ballots_of(books: Books, identifier: bytes, start: bytes = b"") -> Iterator[tuple[Voter, int, Ballot]]:
-    """Yield the voter, class and ballot of those whose voter's key begins with these bytes."""
+    """Yield (voter, class index, ballot) for each ballot whose voter's key begins with ``start``."""
     for key, ballot in books.rows(Ballot, Ballot.prefix(identifier, start)):
         yield Voter(key[33:65], ballot.customer), key[80], ballot
 
@@ -172,7 +174,7 @@ def proxy_of(books: Books, identifier: bytes, voter: Voter) -> bytes:
 
 
 def own_units(entitled: Entitled) -> int:
-    """Return the recorded units that are no customer's. A record entitles to one unit for each unit."""
+    """Return a holder's recorded units that are not allocated to its customers."""
     return entitled.units - entitled.for_customers
 
 

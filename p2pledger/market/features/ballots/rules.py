@@ -49,7 +49,7 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_PENDING: Final = 32
-"""The votes of one instrument that may be called or open: a movement may have to write to the records of all."""
+"""The limit on called and open votes of one instrument. A movement may have to write to the records of each."""
 MAX_NOTICE_MS: Final = 366 * DAY_MS
 
 
@@ -160,7 +160,10 @@ def _require_open(books: Books, place: BlockContext, operation: CastBallot | App
 
 
 def _acts_for(books: Books, by: bytes, account: bytes) -> bool:
-    """A party acts for its accounts, but these not for each other: a custodian may have the key of one."""
+    """Return whether ``by`` is the account or its party.
+
+    A party's accounts do not act for each other, because a custodian may have the key of one.
+    """
     return bool(account) and by in (account, holder_of(books, account))
 
 

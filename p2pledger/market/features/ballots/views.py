@@ -46,11 +46,11 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 
 VOTES_PAGE: Final = 20
-"""An election with all its classes and candidates has 24 kB."""
+"""The votes on one page. An election with the maximum of classes and candidates takes 24 kB."""
 BALLOTS_PAGE: Final = 200
-"""A ballot with all candidates has 2.6 kB."""
+"""The ballots on one page. A ballot with all candidates takes 2.6 kB."""
 MAX_SCANNED: Final = 2_000
-"""The voters of one page, who may all be hidden from the reader."""
+"""The limit on voters scanned for one page. All of them may be hidden from the reader."""
 MAX_VOTERS: Final = 200
 """Any holder can appoint a party as its proxy, so the tasks of one vote look at no more voters than this."""
 
@@ -63,7 +63,7 @@ def _vote_named(read: Reading, fields: Fields) -> VoteRow:
 
 
 def _status(read: Reading, row: VoteRow) -> str:
-    """The count is final at the deadline, even if a backlog delays the task that closes the vote."""
+    """Return a vote's status. It is closed at the deadline, even if a backlog delays the task that closes it."""
     if row.status is VoteStatus.CALLED and read.place.time_ms >= row.record_ms:
         return "recording"
     if row.status is VoteStatus.OPEN and read.place.time_ms > row.closes_ms:

@@ -19,11 +19,11 @@ from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 PAGE: Final = 250
-"""A line with all its addressees has 1.3 kB."""
+"""The postings on one page. A line with all its addressees takes 1.3 kB."""
 CURSOR_BYTES: Final = 48
-"""A security and an identifier."""
+"""The length of a cursor: a security and a posting's identifier."""
 _MAX_TASKS: Final = 200
-"""Anybody can send a party requests. The last task names the command that lists the rest."""
+"""The limit on a party's tasks, since anybody can send it requests. The last task names the command for the rest."""
 
 
 def board(read: Reading, fields: Fields) -> Postings:
@@ -52,7 +52,7 @@ def _postings_of(books: Books, accounts: Iterable[bytes], after: bytes = b"") ->
 
 
 def _page(read: Reading, cursors: Iterable[bytes]) -> Postings:
-    """Each cursor ends with the identifier of a posting."""
+    """Return a page of postings from their cursors, each of which ends with a posting's identifier."""
     page = list(islice(cursors, PAGE + 1))
     lines = (line_of(read, each[-32:], listed_posting(read.books, each[-32:])) for each in page[:PAGE])
     return Postings(tuple(lines), page[PAGE - 1] if len(page) > PAGE else b"")

@@ -27,7 +27,7 @@ from p2pledger.primitives.text.dates import day_text
 __all__ = ["RULES"]
 
 _MOST_CLOSED: Final = 64
-"""Days that one calendar has closed at short notice, without those that are over for a year."""
+"""The limit on a calendar's days closed at short notice. Days more than a year in the past do not count."""
 _REMEMBERED_DAYS: Final = 366
 
 
@@ -138,7 +138,7 @@ class ReopenDayRule:
 
 
 def _own_calendar(books: Books, operation: CloseDay | ReopenDay, place: BlockContext) -> CalendarRow:
-    """The calendar, if it belongs to who signs, and the day is not over there."""
+    """Return the calendar. Refuse unless the signer owns it and the day has not ended in it."""
     permissions.require(books, place, operation.by, operation.code)
     row = require_calendar(books, operation.calendar)
     if acting_for(books, row.owner) != operation.by:

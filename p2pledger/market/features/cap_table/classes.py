@@ -34,13 +34,13 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 
 PAGE: Final = 32
-"""The holdings that one run of a task certifies."""
+"""The number of holdings that one run of the task certifies."""
 _DECIMAL: Final = re.compile(r"[+-]?[0-9]+(\.[0-9]{1,10})?")
 
 
 @dataclass(frozen=True, slots=True)
 class PoolRow(PartRow):
-    """By company and ``label_id``. Cancelled and expired options return to the pool."""
+    """An option pool, by company and ``label_id``. Cancelled and expired options return to the pool."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 75
@@ -63,7 +63,7 @@ def pools_of(books: Books, company: bytes) -> list[PoolRow]:
 
 
 def dilution_of(books: Books, asset: bytes) -> tuple[bytes, Fraction]:
-    """Return the class in which all conversions of a class end, and its shares for one share."""
+    """Follow a class's conversions to the end. Return the final class, and its shares per share of this class."""
     ratio = Fraction(1)
     while (terms := require_class(books, asset).terms).converts_to:
         asset, ratio = terms.converts_to, ratio * Fraction(terms.numerator, terms.denominator)

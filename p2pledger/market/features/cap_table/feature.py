@@ -41,7 +41,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: CertificateRow |
 
 
 def _expire(books: Books, place: BlockContext, reference: bytes) -> int:
-    """The reference is that of a warrant's record, or of a grant."""
+    """Scheduled task: expires the warrant record or the option grant that the reference names."""
     records.delete_expired(books, place, reference)
     return grants.expire_options(books, place, reference)
 

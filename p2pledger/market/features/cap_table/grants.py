@@ -64,12 +64,14 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 EXPIRED: Final = "expired"
 """The reason of the cancellation by which the journal records an expiry."""
 IMPORT_DAYS: Final = 30
-"""For so long an expiry waits for an unfinished import, which its entry would end. Then it is left to the import."""
+"""How many days an expiry waits for an unfinished import, which its journal entry would end. After that, recording the
+expiry is left to the import.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class GrantOfHolder(PartRow):
-    """The same by holder, the last day of exercise, and ``grant_id``."""
+    """The index of open grants by holder, last day of exercise and ``grant_id``."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 78
@@ -111,7 +113,7 @@ def exercise_day(books: Books, place: BlockContext, asset: bytes) -> int:
 
 
 def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> None:
-    """Write a grant whose outstanding and exercised options have changed by so many, and all sums over it."""
+    """Write a grant, and add these changes in outstanding and exercised options to all totals that include it."""
     books, terms, is_open = journal.books, row.terms, row.outstanding > 0
     require_room(max(row.quantity, row.price, row.accelerated), 0)
     holder = journal.holder(terms.asset, terms.holder)
@@ -135,7 +137,10 @@ def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> N
 
 
 def checked_path(row: GrantRow) -> list[Step]:
-    """An event may vest "the whole grant" after other conditions, but time alone must not exceed it."""
+    """Return a grant's vesting steps, or refuse with ``bad_vesting``.
+
+    An event may vest "the whole grant" after other conditions, but time alone must not vest more than is granted.
+    """
     try:
         path = row.path()
     except ValueError as error:
@@ -163,7 +168,7 @@ def with_conditions(terms: GrantOptions, today: int) -> GrantOptions:
 
 
 def apply_grant(journal: Journal, terms: GrantOptions) -> GrantOptions:
-    """Return the terms as the journal keeps them: with conditions instead of months."""
+    """Validate and write a grant. Return its terms as the journal keeps them: with conditions instead of months."""
     books = journal.books
     journal.share_class(terms.asset)
     require_amount(terms.quantity)
@@ -244,7 +249,7 @@ def apply_grant_split(journal: Journal, event: GrantSplit) -> None:
 
 
 def cancel(journal: Journal, row: GrantRow, reason: str) -> None:
-    """Cancel all outstanding options of a grant, on the ledger's own account."""
+    """Cancel all outstanding options of a grant without an operation by the issuer, and journal it."""
     event = CancelOptions(row.terms.asset, row.terms.grant, row.outstanding, reason=reason)
     apply_cancellation(journal, event)
     journal.append(event)
@@ -258,7 +263,10 @@ def extend(journal: Journal, row: GrantRow) -> GrantRow:
 
 
 def _expired_in_outage(journal: Journal, place: BlockContext, row: GrantRow) -> bool:
-    """The task of a grant that had expired before its import is late too, without any outage."""
+    """Return whether a grant expired during an outage.
+
+    A grant that had expired before its import does not count, although its task is late too.
+    """
     imported = journal.books.row(EntryRow, entry_key(row.company, journal.row.imported))
     is_older = imported is not None and row.expiry_ms <= imported.time_ms
     was_down = bool(pauses_since(journal.books, place, row.expiry_ms, MIN_PAUSE_MS))

@@ -32,7 +32,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_SERIAL: Final = 10**15
-"""Of an imported label. The ledger's own labels count on from the highest."""
+"""The highest serial number of an imported label. The ledger's own labels continue from the highest imported one."""
 
 
 def apply_event(journal: Journal, event: Event, *, is_unissued: bool = False) -> Event:

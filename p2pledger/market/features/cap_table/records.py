@@ -41,7 +41,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 MONEY: Final = re.compile(r"([0-9]+(\.[0-9]{1,10})? [A-Z]{3})?")
 """An amount with its currency, or nothing."""
 _MAX_TERM: Final = 10**38
-"""Of a stored fraction. It is far beyond the ratio of any two quantities."""
+"""The limit on the numerator and denominator of a stored fraction. It is far beyond the ratio of any two quantities."""
 _SCHEDULE: Final = ("start_day", "months", "cliff_months", "every_months", "allocation", "conditions")
 _OF_SHARES: Final = ("quantity", "exercise_price", "expiry_day", "start_day", "months", "conditions")
 _UNUSED: Final = {RecordKind.WARRANT: (), RecordKind.STOCK_VESTING: ("paid", "exercise_price", "expiry_day", "terms")}
@@ -50,7 +50,8 @@ _UNUSED: Final = {RecordKind.WARRANT: (), RecordKind.STOCK_VESTING: ("paid", "ex
 
 @dataclass(frozen=True, slots=True)
 class RecordRow(PartRow):
-    """By ``record_id``. ``split_ratio``: that of its class on its ``day``. ``due_ms``: when its expiry deletes it.
+    """A record, by ``record_id``. ``split_ratio`` is its class's ratio on ``day``, and ``due_ms`` the time at which its
+    expiry deletes it.
 
     ``accelerated`` is a fraction, in the smallest units of that day. ``stop_day``: the last day on which it vests.
     """
@@ -72,7 +73,7 @@ class RecordRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SplitRatio(PartRow):
-    """By asset: the product of its splits since its first record, as a fraction."""
+    """Keyed by asset: the product of its splits since its first record, as a fraction."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 80
@@ -81,7 +82,7 @@ class SplitRatio(PartRow):
 
 
 def record_id(company: bytes, label: str) -> bytes:
-    """It fits the reference of a task, and keeps the records of a company together."""
+    """Return a record's identifier. It fits a task's reference, and sorts a company's records together."""
     return company[:16] + label_id(RecordRow, company, label)[:16]
 
 
@@ -116,13 +117,13 @@ def follow_split(books: Books, event: Split) -> None:
 
 
 def splits_since(books: Books, row: RecordRow) -> Fraction:
-    """Return today's shares for one share of a record's day."""
+    """Return how many of today's shares equal one share on the record's day."""
     now = books.row(SplitRatio, SplitRatio.key(row.terms.asset)) if row.terms.asset else None
     return Fraction(now.ratio) / Fraction(row.split_ratio) if now else Fraction(1)
 
 
 def as_grant(books: Books, row: RecordRow) -> GrantRow:
-    """Return a grant that vests like a record, in today's shares. It does not know of a stop."""
+    """Return a grant with the record's vesting schedule, in today's shares. It ignores ``stop_day``."""
     terms, ratio = row.terms, splits_since(books, row)
     schedule_terms = {name: getattr(terms, name) for name in _SCHEDULE}
     granted = GrantOptions(terms.asset, terms.label, terms.holder, terms.quantity, **schedule_terms)
@@ -136,7 +137,7 @@ def vested(books: Books, row: RecordRow, day: int) -> int:
 
 
 def apply_record(journal: Journal, terms: AddRecord) -> AddRecord:
-    """Return the terms as the journal keeps them: with conditions instead of months."""
+    """Validate and write a record. Return its terms as the journal keeps them: with conditions instead of months."""
     books = journal.books
     if terms.company != journal.company:
         raise Refused(Reason.BAD_CAP_TABLE_TERMS, "the record is of another company")
@@ -202,7 +203,7 @@ def apply_vesting(journal: Journal, event: VestRecord) -> None:
 
 
 def apply_ending(journal: Journal, event: EndRecord) -> None:
-    """Successors that are certificates may come later in an imported history."""
+    """End a record. In an imported history, the certificates that succeed it may appear later."""
     books, row, ending = journal.books, _require_record(journal, event.label), event.ending
     kind, is_transfer = row.terms.kind, ending is RecordEnding.TRANSFER
     is_stock, is_converted = kind is RecordKind.STOCK_VESTING, ending is RecordEnding.CONVERSION

@@ -61,7 +61,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 NOTICE_DAYS: Final = 10
 _MAX_ROUNDING: Final = Fraction(1, 100)
-"""The part of a grant that a merger into fewer shares may round away without notice."""
+"""The fraction of a grant that a merger into fewer shares may round away without a notice period."""
 
 
 def _record(journal: Journal, event: Event) -> None:
@@ -180,7 +180,7 @@ def _at_expiry(row: GrantRow) -> GrantRow:
 
 
 def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:
-    """Repeat a grant and its past in the outturn's class. Return the new label; empty if nothing is left of it."""
+    """Recreate a grant and its history in the outturn's class. Return the new label, or "" if nothing is left of it."""
     books, terms, asset = old.books, row.terms, part.asset
     journal = replace(old, company=require_class(books, asset).company)
     outstanding, exercised, cancelled, accelerated = (

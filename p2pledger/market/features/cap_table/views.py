@@ -57,14 +57,14 @@ from p2pledger.primitives.text.prices import price_text
 RowT = TypeVar("RowT", bound=PartRow)
 
 CURSOR_BYTES: Final = 48
-"""An asset, and an account or a grant."""
+"""The length of a cursor: an asset, and an account or a grant."""
 _PAGE_WEIGHT: Final = 2_000
-"""The stakes and certificates of one page."""
+"""The limit on stakes plus certificates on one page."""
 _MAX_SCANNED: Final = 20_000
-"""The rows of one page, of which a closed network may hide most."""
+"""The limit on rows scanned for one page. A closed network may hide most of them."""
 _GRANTS_PAGE: Final = 100
 _RECORDS_PAGE: Final = 32
-"""The details of each can have 12,000 bytes."""
+"""The records on one page. The details of each can take 12,000 bytes."""
 _JOURNAL_PAGE: Final = 250
 _JOURNAL_BYTES: Final = 200_000
 _MAX_TASKS: Final = 100
@@ -72,7 +72,7 @@ _WARNING_DAYS: Final = 90
 
 
 def _text(read: Reading, asset: bytes, units: int) -> str:
-    """A warrant on a future class has no asset, and whole shares."""
+    """Format smallest units as shares. A warrant on a future class has no asset, and counts whole shares."""
     return exact_text(Fraction(units, 10 ** read.decimals(asset) if asset else 1))
 
 
@@ -91,7 +91,7 @@ def _settled_company(read: Reading, company: bytes) -> CompanyRow:
 
 
 def _by_class(books: Books, kind: type[RowT], classes: Sequence[bytes], after: bytes) -> Iterator[tuple[bytes, RowT]]:
-    """Yield rows whose keys are an asset and 32 bytes, with these."""
+    """Yield (cursor, row) for these classes' rows. The cursor is the row's key: an asset and 32 more bytes."""
     for asset in sorted(each for each in classes if each >= after[:16]):
         for key, row in books.rows(kind, kind.prefix(asset), kind.key(after) if after else None):
             yield key[1 : 1 + CURSOR_BYTES], row
@@ -112,7 +112,7 @@ def cap_table(read: Reading, fields: Fields) -> lines.CapTable:
     dilutions = {asset: _dilution_in_registers(books, asset, row.classes) for asset in classes}
 
     def diluted(asset: bytes, units: int) -> Fraction:
-        """In whole shares, rounded down to the smallest unit of the class in which they end."""
+        """Return the fully diluted number of shares, rounded down to the smallest unit of the final class."""
         final, ratio = dilutions[asset]
         scale = 10 ** read.decimals(final)
         return Fraction(int(units * ratio * scale / 10 ** read.decimals(asset)), scale)
@@ -248,7 +248,7 @@ def _grant_line(read: Reading, row: GrantRow, day: int) -> lines.GrantLine:
 
 
 def option_grants(read: Reading, fields: Fields) -> lines.Grants:
-    """A page of a company's open grants, with what has vested by a day; by default today."""
+    """A page of a company's open grants, with the options vested by a day; by default today."""
     company, day, after = fields.binary("company", 32), _day(read, fields), optional(fields, "after", CURSOR_BYTES)
     found, pager = [], Pager(read, 18, _MAX_SCANNED)
     for key, _ in pager.rows(_by_class(read.books, GrantOfClass, _settled_company(read, company).classes, after)):
@@ -260,7 +260,7 @@ def option_grants(read: Reading, fields: Fields) -> lines.Grants:
 
 
 def grant_vesting(read: Reading, fields: Fields) -> lines.Vesting:
-    """One grant with its instalments, and what has vested by a day; by default today."""
+    """One grant with its instalments, and the options vested by a day; by default today."""
     company, label, day = fields.binary("company", 32), fields.text("label", most=48), _day(read, fields)
     if (row := grant_of(read.books, grant_id(company, label))) is None:
         raise NoView("unknown_grant", f"{read.called(company)} has no grant {label}")

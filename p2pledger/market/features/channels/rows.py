@@ -41,7 +41,7 @@ def name_in(key: bytes) -> str:
 def record_of(
     entry: AppendEntry, height: int, time_ms: int, transaction: bytes, operations: Sequence[Operation]
 ) -> bytes:
-    """Return an entry as readers get it and the running hash covers it. ``operations`` are its transaction's."""
+    """Encode an entry as readers get it and the running hash covers it. ``operations`` are those of its transaction."""
     transfers = [each.values()[1:] for each in operations if isinstance(each, Transfer)]
     return encode((1, height, time_ms, transaction, entry.by, entry.header, entry.data, transfers))
 

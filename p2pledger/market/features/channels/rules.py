@@ -29,7 +29,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
 MAX_CHANNELS: Final = 64
-"""Of one party."""
+"""The limit on one party's channels."""
 
 
 def _key_of(operation: OpenChannel | AppendEntry | CloseChannel) -> bytes:

@@ -36,7 +36,10 @@ def channels(read: Reading, fields: Fields) -> Channels:
 
 
 def log_head(state: Readable, subject: bytes, reader: Reader) -> LogHead | None:
-    """The subject is the owner's account followed by the name. The members in the reader's state decide access."""
+    """Return the head of a channel's log. ``subject`` is the owner's account followed by the channel's name.
+
+    The channel's members in the reader's state decide access.
+    """
     if len(subject) <= 32 or b"\0" in subject[32:]:
         raise NoAnswer("bad_arguments", "a channel is named by its owner's account and its name")
     key = ChannelRow.key(subject)

@@ -17,7 +17,9 @@ from p2pledger.primitives.names import asset_text
 
 
 def check_pools(state: Readable) -> Iterator[str]:
-    """The notes of a pool sum to its units, and its account has exactly these and its undistributed income free."""
+    """Check that each pool's notes sum to its units, and that its account's free balance is these plus undistributed
+    income.
+    """
     books = Books(state)
     for key, pool in books.rows(Pool):
         asset, name = key[1:17], asset_text(key[1:17])

@@ -92,7 +92,9 @@ def _is_cosigned(books: Books, asset: bytes, signed: SignedTransaction) -> bool:
 
 
 def _signers(books: Books, operation: LegOperation) -> Iterator[bytes]:
-    """Yield the keeper. The notes' keys are no accounts, so they are checked here, and a draft cannot stand in."""
+    """Yield the keeper, and check that the notes' keys have signed. They are not accounts, so a draft cannot replace
+    them.
+    """
     yield keeper_of(books, operation.asset)
     if books.signed is not None:
         signers = books.signed.signers

@@ -62,7 +62,7 @@ def _require_proved(key: PoolKey) -> None:
 
 
 def _next_keys(old: PoolKeys | None, regulator: tuple[bytes, bytes], keeper: tuple[bytes, bytes]) -> PoolKeys:
-    """Return the keys for two pairs of an ElGamal key and a box key. The version grows if they differ."""
+    """Build a pool's keys from the regulator's and the keeper's (ElGamal key, box key). A change raises the version."""
     _require(regulator[0] != keeper[0], "keeper and regulator have the same key")
     keys = PoolKeys(old.version if old else 1, regulator[0], keeper[0], regulator[1], keeper[1])
     if old is None or keys == old:
@@ -73,7 +73,7 @@ def _next_keys(old: PoolKeys | None, regulator: tuple[bytes, bytes], keeper: tup
 
 
 def _require_poolable(books: Books, asset: bytes) -> None:
-    """Refuse an asset with anything that must know every holder. Each of these refuses a pooled asset in turn."""
+    """Refuse to pool an asset if one of its features must know every holder. These also refuse pooled assets."""
     flags, rules = require_asset(books, asset).flags, books.row(HolderRules, asset)
     _require(not flags & AssetFlag.MATURED, "it has matured")
     _require(not flags & AssetFlag.RESTRICTED, "its transfers are restricted")

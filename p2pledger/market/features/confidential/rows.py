@@ -75,7 +75,7 @@ def spend(books: Books, place: BlockContext, asset: bytes, note: bytes) -> NoteR
 
 
 def require_tradable(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Apply the guards that concern a whole asset: a transfer of notes is no movement, and so meets none."""
+    """Apply the guards that concern a whole asset. A note transfer moves no units, so it meets no other guard."""
     if require_asset(books, asset).flags & _STOPPED:
         instruments.judge(books, asset)
         require_usable(books, asset)
@@ -88,7 +88,9 @@ def require_unfrozen(books: Books, place: BlockContext, asset: bytes) -> None:
 
 
 def require_unordered(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
-    """Refuse while an order reaches an account, whatever its quantity: only the keeper can count an owner's notes."""
+    """Refuse while a regulatory order covers an account, whatever its quantity: only the keeper can count an owner's
+    notes.
+    """
     _require_none_stands(books, place, orders_over(books, asset, account))
     for subject in dict.fromkeys((account, holder_of(books, account))):
         freezes = books.rows(PoolFreeze, PoolFreeze.prefix(subject))
@@ -96,7 +98,10 @@ def require_unordered(books: Books, place: BlockContext, asset: bytes, account: 
 
 
 def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[bytes], account: bytes = b"") -> None:
-    """With ``account``, skip orders that name another: a party has the identifier of its first account."""
+    """Refuse if one of these regulatory orders is in force.
+
+    With ``account``, skip orders that name another account, since a party has the identifier of its first account.
+    """
     for identifier in orders:
         order = books.row(OrderRow, identifier)
         if order is not None and order.stands_at(place.time_ms) and (not account or order.account in (account, b"")):

@@ -19,7 +19,7 @@ from p2pledger.primitives.reasons import Reason
 MAX_VERDICTS: Final = 16_384
 
 _verdicts: Final[dict[bytes, tuple[Reason, tuple[bytes, ...]]]] = {}
-"""Threads share it, so each access is a single call."""
+"""The cache of verdicts, by digest. Threads share it, so each access is a single call."""
 
 
 def scalar(number: int) -> bytes:
@@ -77,7 +77,7 @@ def _proofs_of(leg: NoteLeg) -> list[tuple[int, bytes]]:
 
 
 def _digest(proofs: list[tuple[int, bytes]], leg: NoteLeg, net_units: int) -> bytes:
-    """Hash all that a verdict depends on. The schema fixes the length of each part, and the inputs come last."""
+    """Hash every input of a verdict. The schema fixes the length of each part, and the leg's inputs come last."""
     inputs = [each.commitment for each in leg.inputs]
     return sha256(b"".join([*[data for _, data in proofs], leg.offset, scalar(net_units), *inputs])).digest()
 

@@ -29,7 +29,7 @@ from p2pledger.primitives.responses.views import TaskLine
 NOTES_PAGE: Final = 256
 POOLS_PAGE: Final = 64
 MAX_INCOME_LINES: Final = 64
-"""Further income of a pool shows once some of these are distributed."""
+"""The limit on a pool's listed income. Further income appears once some of these lines are distributed."""
 _CAUSES: Final = {
     EnterPool.code: BusinessCause.POOL_ENTRY,
     PayPoolIncome.code: BusinessCause.POOL_INCOME,
@@ -94,7 +94,7 @@ def _note_line(read: Reading, identifier: bytes, row: NoteRow) -> NoteLine:
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield what these accounts have to do as the keepers or regulators of pools."""
+    """Yield the tasks of these accounts as the keepers or regulators of pools."""
     for key, row in read.books.rows(Pool):
         asset, regulator = key[1:17], acting_for(read.books, row.regulator)
         keeper, name, account = keeper_of(read.books, asset), asset_text(asset), pool_account(asset)

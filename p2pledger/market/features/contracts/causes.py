@@ -22,7 +22,7 @@ _CAUSES: Final = {
     **dict.fromkeys(("FP", "PY"), BusinessCause.CONTRACT_FEE),
     **dict.fromkeys(("PRD", "TD"), BusinessCause.CONTRACT_PRICE),
 }
-"""By ACTUS event type."""
+"""The business cause of each ACTUS event type."""
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:
@@ -41,7 +41,7 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def _cause_of(event_types: list[str]) -> BusinessCause:
-    """The ledger pays the events of one moment as one sum."""
+    """Return one cause for the events due at one time, which the ledger pays as one sum."""
     causes = {_CAUSES.get(each, BusinessCause.CONTRACT_SETTLEMENT) for each in event_types}
     if {BusinessCause.CONTRACT_PRINCIPAL, BusinessCause.CONTRACT_INTEREST} == causes:
         return BusinessCause.CONTRACT_PRINCIPAL_AND_INTEREST

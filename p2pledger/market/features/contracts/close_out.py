@@ -50,14 +50,14 @@ from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 
 
 def _loans_of(contract: Contract, state: State) -> list[tuple[Contract, State, int]]:
-    """The loans in a contract, each with its state and its sign for the side ``by``."""
+    """Return the loans in a contract, each with its state and its sign for the side ``by``."""
     if contract.terms.contractType == "SWAPS":
         return list(zip(contract.parts, state.legs, (contract.sign, -contract.sign), strict=True))
     return [(contract, state, contract.sign)] if contract.terms.contractType in LOANS else []
 
 
 def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
-    """Whether the first exchange of a loan and its purchase price were paid."""
+    """Return whether the first exchange of a loan and its purchase price were paid."""
     first = min((loan.terms.initialExchangeDate for loan, _, _ in _loans_of(contract, state)), default=0)
     start = max(first, contract.terms.purchaseDate or 0) if first else 0
     return start != state.time or not row.owed or row.is_continued
@@ -66,7 +66,7 @@ def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
 def _outstanding(
     books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int, rate_day: int
 ) -> Counter[bytes]:
-    """The amounts that are owed but not yet due, signed for the side ``by``."""
+    """Return the amounts that are owed but not yet due, signed for the side ``by``."""
     state, exact = State.decode(row.state), Counter[str]()
     if state.time < (contract.terms.purchaseDate or 0):
         return Counter()
@@ -196,7 +196,7 @@ def _balance(
     defaulter: bytes,
     today: int,
 ) -> tuple[Mapping[bytes, int], bool]:
-    """The balance by asset, signed for the side ``by``, and whether it is a claim to collateral only."""
+    """Return the balance by asset, signed for the side ``by``, and whether it is a claim to collateral only."""
     if margin is not None:
         return {margin.terms.money: value_of(books, place, row, margin.terms, contract, today)}, False
     state, balance = State.decode(row.state), row.owed_to_by()
@@ -219,13 +219,13 @@ def _balance(
 
 
 def _money_among(books: Books, balance: Mapping[bytes, int]) -> bytes:
-    """The only money in a balance, in which prices are read; empty if it has none or several."""
+    """Return the only money in a balance, in which prices are read; empty if it has none or several."""
     monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
     return monies[0] if len(monies) == 1 else b""
 
 
 def _price(valuation: Valuation, asset: bytes) -> Fraction | None:
-    """The published price; par for another bank's money in the same currency; else None."""
+    """Return the published price; else par for another bank's money in the same currency; else None."""
     try:
         return valuation.price(asset)
     except InvalidInput:

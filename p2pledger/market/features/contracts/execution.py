@@ -100,7 +100,7 @@ __all__ = [
 
 
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
-    """Writes a new contract, and puts its first moment into the queue."""
+    """Write a new contract, and schedule its first event."""
     row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
     existing = [asset for asset in named_assets(contract.terms) if books.asset(asset)]  # None may be converting.
     if any(changes_since(books, asset) for asset in existing):
@@ -113,7 +113,7 @@ def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockC
 
 
 def _wait(books: Books, place: BlockContext, identifier: bytes, row: ContractRow, contract: Contract) -> None:
-    """For the next moment of the terms. If there is none, it has ended as agreed."""
+    """Schedule the contract's next event, or end the contract as agreed if it has none."""
     time_ms = next_ms(books, contract, State.decode(row.state))
     owed_at = row.owed_at if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT) else 0
     row = replace(row, status=ContractStatus.RUNNING, owed=(), owed_at=owed_at, deliveries=())
@@ -142,7 +142,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
             # Closing today has moved the event into the past.
             wake(books, reference, row, calendar.next_settlement_ms(0, place.time_ms))
         else:
-            # Nobody is late for as long as a price was missing, or the market was closed.
+            # Nobody is late while a price was missing or the market was closed.
             asked_ms = place.time_ms if row.status is ContractStatus.UNTOLD else time_ms or 0
             if place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
                 cost = _attempt(books, place, _with_clocks(books, place, row, contract, asked_ms), contract)
@@ -156,13 +156,13 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
             end(books, place, reference, row, ContractStatus.DISSOLVED, 0)
         elif contract is None or (isinstance(error, Refused) and place.has(Gate.FAULTS_END_NO_CONTRACT)):
             raise  # Its debts are unknown, or its terms are not the cause. So it must not end.
-        else:  # It was tried to its end when it was agreed, but not with these prices and this calendar.
+        else:  # Its trial run succeeded when it was agreed, but with other prices and another calendar.
             _end_early(books, place, books.mark(), row, row, contract, b"")
     return cost + cost_of(contract)
 
 
 def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
-    """The contract after its next moment, with the payments of that moment. They are payable since ``asked_ms``."""
+    """Return the row after the contract's next events, with their payments, which are payable from ``asked_ms``."""
     before = State.decode(row.state)
     events, state = contract.step(before)
     books.told.append(Note(row.terms.id, events))
@@ -185,7 +185,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 
 
 def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
-    """The contract with its open payments, and both clocks brought up to the block's time."""
+    """Return the row with its open payments computed, and both sides' clocks advanced to the block's time."""
     if not row.owed:
         return start_clocks(books, place, _stepped(books, place, row, contract, asked_ms), asked_ms)
     if not row.clocks:
@@ -202,13 +202,13 @@ def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: 
 
 
 def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
-    """Whether margin was taken for this payment, the last one, so that nobody needs that money twice."""
+    """Return whether this is the last payment and margin covers it, so that the payer does not need the money twice."""
     has_margin = books.row(MarginRow, MarginRow.key(row.terms.id)) is not None
     return has_margin and contract.due_after(State.decode(row.state)) is None
 
 
 def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
-    """As ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
+    """Run ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
     mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
     cost = _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))
@@ -272,7 +272,7 @@ def _end_early(
     contract: Contract,
     defaulter: bytes,
 ) -> None:
-    """Close out ``charged``, which is the row with its penalties, or go back to the mark and record why it waits."""
+    """Close out ``charged``, the row with its penalties. If that is blocked, roll back to ``mark`` and record why."""
     try:
         status, blocked = ContractStatus.LATE, wind_up(books, place, charged, contract, defaulter)
     except InvalidInput as error:
@@ -285,7 +285,7 @@ def _end_early(
 
 
 def _settle(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> None:
-    """``_collect`` up to rules version 4, where both sides share the calendar's clock."""
+    """Make the open payments up to rules version 4, where both sides share the calendar's clock. See ``_collect``."""
     reference = row.terms.id
     patience = patience_of(contract.terms, row.owed_at, calendar_of(books, contract.terms).day_of(place.time_ms))
     owed = tuple([Owed.of(place, each.asset, each.payer, patience.with_penalty(each.amount)) for each in row.owed])

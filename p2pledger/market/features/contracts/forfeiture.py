@@ -29,7 +29,7 @@ from p2pledger.primitives.names import asset_id
 
 
 def _lent(books: Books, row: ContractRow, contract: Contract, moment: int) -> tuple[bytes, int]:
-    """What is lent, with its interest, in the money in which it is paid."""
+    """Return the payment currency of a loan, and the amount lent with its interest."""
     state, terms = State.decode(row.state), contract.terms
     lender = row.terms.by if contract.sign > 0 else row.terms.other
     is_paid_out = state.notional and all(each.payer != lender for each in row.owed)
@@ -52,14 +52,16 @@ def default(
     owed: tuple[Owed, ...],
     payer: bytes,
 ) -> None:
-    """Collateral goes to the other side up to what he owes; in money first, then whatever there is."""
+    """End a contract by default. The other side gets the payer's collateral up to the debt: money first, then any
+    asset.
+    """
     claims = {each.asset: each.amount for each in owed if each.payer == payer}
     borrower = row.terms.other if contract.sign > 0 else row.terms.by
     if contract.terms.contractType in LOANS:
         money, lent = _lent(books, row, contract, row.owed_at)
         if payer == borrower:
             claims[money] = claims.get(money, 0) + lent
-        elif lent:  # Nobody pays it back any more, so it is not for him to pay as well.
+        elif lent:  # The loan will not be repaid, so the defaulting lender need not pay it out.
             claims.clear()
     pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == payer}
     taken = {asset: min(amount, claims.get(asset, 0)) for asset, amount in pledged.items()}
@@ -71,10 +73,10 @@ def default(
 
 
 def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, day: int) -> int:
-    """What a contract is worth to its side ``by``, in smallest units of the margin's money.
+    """Return a contract's value to its side ``by``, in smallest units of the margin's money.
 
-    A mark includes payments that are late. Without one it is what is lent, with them: so a loan that was never paid out
-    is worth nothing. When only a last payment in that money is left, the contract is worth it, whatever the mark says.
+    A mark includes late payments. Without a mark, the value is the amount lent plus late payments, so a loan that was
+    never paid out is worth nothing. If only a last payment in that money is left, it is the value, whatever the mark.
     """
     late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
     if [each.asset for each in row.owed] == [margin.money] and contract.due_after(State.decode(row.state)) is None:
@@ -88,8 +90,11 @@ def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: C
 def close_out(
     books: Books, place: BlockContext, row: ContractRow, margin: AgreeMargin, contract: Contract, debtor: bytes
 ) -> None:
-    """A default under a margin agreement. The other side gets what the contract is worth to it: money first, then
-    eligible assets at their price without haircut. Only if these are not enough does it get the others, whole."""
+    """End a margined contract by default.
+
+    The other side gets the contract's value: money first, then eligible assets at their price without haircut. If these
+    are not enough, it also gets all other collateral.
+    """
     identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(place.time_ms)
     valuation = Valuation(books, contract.observed, margin.money, today)
     claim = exposure_of(books, row, margin, contract, today) * (1 if debtor == row.terms.other else -1)

@@ -33,14 +33,17 @@ def with_deliveries(books: Books, place: BlockContext, row: ContractRow, amounts
 
 
 def deliveries_of(books: Books, place: BlockContext, row: ContractRow) -> list[Owed]:
-    """Return ``deliveries``. A payment of version 5 has none, and shows them unless it may have been converted."""
+    """Return the securities among the open payments.
+
+    A row of version 5 has no ``deliveries``, so its ``owed`` is used, unless that may have been converted.
+    """
     if row.deliveries or row.basis_ms or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return list(row.deliveries)
     return [each for each in row.owed if _is_security(books, each.asset)]
 
 
 def _periods(books: Books, row: ContractRow, owed: Owed, from_ms: int) -> Iterator[tuple[bytes, int, int, int]]:
-    """Yield (asset, units, from, until): what a delivery consisted of between each two reorganisations since a time."""
+    """Yield (asset, units, from_ms, until_ms): the securities owed in each period between reorganisations."""
     while from_ms < U64_MAX:
         units = outturn_since(books, owed.asset, owed.total, row.basis_ms, from_ms)
         until_ms = min((at_ms for asset in units for at_ms, _ in timed_changes(books, asset, from_ms)), default=U64_MAX)

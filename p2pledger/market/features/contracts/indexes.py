@@ -31,7 +31,7 @@ def _accounts_if_waiting(books: Books, key: bytes, margin: MarginRow) -> Iterato
 
 @lru_cache(maxsize=1_024)
 def _assets_of_terms(encoded: bytes) -> tuple[bytes, ...]:
-    """Each event changes a contract's row, and decoding its terms is slow."""
+    """Return the assets that encoded terms name. Cached, since each event changes the row and decoding is slow."""
     return tuple(named_assets(Terms.decode(encoded, NEWEST_RULES)))
 
 

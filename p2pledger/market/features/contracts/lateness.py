@@ -39,7 +39,7 @@ from p2pledger.primitives.reasons import Reason
 _SHORT: Final = frozenset(
     {Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS, Reason.TRANSFER_RESTRICTED}
 )
-"""What a payer has to answer for."""
+"""The refusals that are the payer's fault."""
 _BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
 _YEAR_DAYS: Final = 365
 
@@ -94,9 +94,7 @@ def _is_delivered(terms: Terms) -> bool:
 
 
 def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:
-    """Whether a refusal is the deliverer's fault. Nobody is to blame for lacking an asset that is blocked for
-    everybody.
-    """
+    """Return whether a refusal is the deliverer's fault. Lacking an asset that is blocked for everybody is no fault."""
     return refusal.reason in _SHORT and not require_asset(books, asset).flags & _BLOCKED
 
 

@@ -162,7 +162,7 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
 
 
 def _cover(valuation: Valuation, margin: MarginRow, side: bytes) -> int:
-    """What a side has pledged counts for so much."""
+    """Return the value of a side's pledged collateral, after haircuts."""
     terms = margin.terms
     haircuts = {terms.money: NO_RATE} | {each.asset: each.haircut for each in margin.eligible}
     return sum(
@@ -179,7 +179,7 @@ def _give_back(books: Books, place: BlockContext, terms: AgreeMargin, side: byte
 
 
 def _is_short(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
-    """Pledges free money; whether that failed by the side's own fault. A quarantine of the money is none."""
+    """Pledge free money. Return whether that failed by the side's own fault, which a quarantine of the money is not."""
     spot = Spot(Bucket.PLEDGED, terms.contract)
     movement = Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0)
     try:

@@ -57,7 +57,7 @@ def _retire_contract(books: Books, place: BlockContext, key: bytes, row: Contrac
 
 
 def _oldest_needed(books: Books, key: bytes) -> PublishedValue | None:
-    """Return the value of this key's series that applies on the first needed day."""
+    """Return the published value of this key's series that applies on the first day that is still needed."""
     return newest_value(books, key[1:65], first_needed_day(books, key[1:33], key[33:65]))
 
 

@@ -37,7 +37,7 @@ from p2pledger.primitives.schema.forms import Formed, since
 
 
 class ContractStatus(IntEnum):
-    """Where a contract stands. The numbers stand in rows."""
+    """A contract's status. The numbers are stored in rows."""
 
     RUNNING = 0
     UNTOLD = 1
@@ -49,7 +49,7 @@ class ContractStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Owed(Formed):
-    """What one side has to pay to the other."""
+    """A payment that one side owes the other."""
 
     asset: bytes
     payer: bytes
@@ -78,8 +78,10 @@ class Clock(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Rest(Formed):
-    """What is left of an asset below its smallest unit, in 10^-18 of the unit that people name, plus half of that
-    smallest unit: so what was paid so far is always the nearest whole number."""
+    """The rounding remainder carried to the next payment, in 10^-18 of a whole unit of the asset.
+
+    It includes half a smallest unit, so the total paid so far is always rounded to the nearest smallest unit.
+    """
 
     asset: bytes
     amount: int
@@ -87,11 +89,11 @@ class Rest(Formed):
 
 @dataclass(frozen=True, slots=True)
 class ContractRow(PartRow):
-    """A contract under its identifier, and how far it has come. It is kept when it has ended.
+    """A contract and its progress, by identifier. The row stays after the contract has ended.
 
-    ``next_ms`` is when the ledger looks at it again, 0 if never. ``owed`` is what has not been paid since ``owed_at``,
-    a moment by the clocks of its calendar, which version 5 keeps after the payment. ``exercised`` is the moment at
-    which a right was used, or 0.
+    ``next_ms`` is the time of its next scheduled task, or 0. ``owed`` lists the payments that are unpaid since
+    ``owed_at``, a local time of its calendar, which version 5 keeps after the payment. ``exercised`` is the time at
+    which a right was exercised, or 0.
     """
 
     table: ClassVar[Table] = Table.CONTRACTS
@@ -109,12 +111,14 @@ class ContractRow(PartRow):
     rules_version: Annotated[int, since(5)] = 0
     """The version under which it was agreed (``terms.running``)."""
     progress: Annotated[bytes, since(5)] = b""
-    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+    """Together with ``state``, records which events have happened (``contracts/progress.py``)."""
     clocks: Annotated[tuple[Clock, ...], since(5)] = ()
-    """Of both sides, as they stood at ``tried_ms``, the last attempt to pay."""
+    """Both sides' clocks at ``tried_ms``, the last attempt to pay."""
     tried_ms: Annotated[int, since(5)] = 0
     blocked: Annotated[str, since(5)] = ""
-    """Why its close-out waits: a missing value if the status is untold, else collateral that may not pass."""
+    """Why its close-out waits: a missing price or rate if the status is ``UNTOLD``, else collateral that may not be
+    moved.
+    """
     is_continued: Annotated[bool, since(5)] = False
     """Whether a calendar change moved its latest events to a moment whose payments were made before."""
     basis_ms: Annotated[int, since(5)] = 0
@@ -148,7 +152,9 @@ class ContractRow(PartRow):
         return bool(self.basis_ms) and asset not in named_assets(self.decoded_terms())
 
     def is_successor(self, books: Books, asset: bytes) -> bool:
-        """Return whether an asset has replaced units that it merely promised. A lender gets its units back."""
+        """Return whether an asset has replaced units that the contract promised. Never for a loan, whose lender gets
+        units back.
+        """
         if not self._is_unnamed(asset) or (terms := self.decoded_terms()).contractType in LOANS:
             return False
         return any(row.flags & AssetFlag.MATURED for each in named_assets(terms) if (row := books.asset(each)))
@@ -172,7 +178,7 @@ class ContractRow(PartRow):
         return Terms.decode(self.terms.terms, self.rules_version or self.terms.rules_version)
 
     def other(self, account: bytes) -> bytes:
-        """The other side."""
+        """Return the counterparty of an account."""
         return self.terms.other if account == self.terms.by else self.terms.by
 
     def owed_to_by(self) -> Counter[bytes]:
@@ -191,7 +197,7 @@ class ContractRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ContractOf(PartRow):
-    """Under an account and a contract of its own: its key says all."""
+    """The index of contracts by account. The key holds all its data."""
 
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 2
@@ -199,7 +205,7 @@ class ContractOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Pledged(PartRow):
-    """Under a contract, an account and an asset that it has pledged; how much: ENCUMBRANCES."""
+    """Marks an asset that an account has pledged for a contract. The amount is in the table ENCUMBRANCES."""
 
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 3
@@ -210,10 +216,10 @@ class Pledged(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class MarginRow(PartRow):
-    """Under a contract that runs: its margin agreement, and when it is valued next.
+    """A running contract's margin agreement, and the time of its next valuation.
 
-    ``call`` is what a side has failed to pledge, if one has; it defaults on ``default_day``. ``untold`` names the value
-    that the last valuation lacked.
+    ``call`` is the amount that a side has failed to pledge, if any; that side defaults on ``default_day``. ``untold``
+    names the price or rate that the last valuation lacked.
     """
 
     table: ClassVar[Table] = Table.CONTRACTS
@@ -235,7 +241,7 @@ class MarginRow(PartRow):
 
 
 def require_contract(books: Books, identifier: bytes) -> ContractRow:
-    """One that has not ended; ``unknown_contract``, ``contract_ended``."""
+    """Return a contract that has not ended, or refuse with ``unknown_contract`` or ``contract_ended``."""
     row = books.row(ContractRow, ContractRow.key(identifier))
     if row is None:
         raise missing(books, identifier, Reason.UNKNOWN_CONTRACT)
@@ -245,7 +251,7 @@ def require_contract(books: Books, identifier: bytes) -> ContractRow:
 
 
 def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """(account, asset, amount) of all that is pledged for a contract."""
+    """Yield (account, asset, amount) for each pledge under a contract."""
     for key, _ in books.rows(Pledged, Pledged.prefix(identifier)):
         account, asset = key[33:65], key[65:81]
         yield account, asset, amount_in(books, asset, account, Spot(Bucket.PLEDGED, identifier))
@@ -263,7 +269,7 @@ def _put(books: Books, identifier: bytes, row: ContractRow) -> None:
 
 
 def wake(books: Books, identifier: bytes, row: ContractRow, time_ms: int) -> ContractRow:
-    """Lets the ledger look at a contract at another time."""
+    """Reschedule a contract's task, and write and return its row."""
     if row.next_ms:
         unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
     schedule(books, time_ms, DueKind.CONTRACT, identifier)
@@ -275,13 +281,13 @@ def wake(books: Books, identifier: bytes, row: ContractRow, time_ms: int) -> Con
 def end(
     books: Books, place: BlockContext, identifier: bytes, row: ContractRow, status: ContractStatus, operation: int
 ) -> None:
-    """Nothing more happens; what is pledged still is its owners' again."""
+    """End a contract: cancel its scheduled tasks, and release the remaining collateral to its owners."""
     if row.next_ms:
         unschedule(books, row.next_ms, DueKind.CONTRACT, identifier)
     if (margin := books.row(MarginRow, MarginRow.key(identifier))) is not None:
         unschedule(books, margin.next_ms, DueKind.MARGIN, identifier)
         books.put(MarginRow, MarginRow.key(identifier), None)
-    # The contract has ended before its units are free, for an order may take them then.
+    # End the contract before freeing its units, because a regulatory order may take them then.
     _put(books, identifier, replace(row, status=status, deliveries=(), next_ms=0, ended_ms=place.time_ms))
     spot = Spot(Bucket.PLEDGED, identifier)
     for account, asset, amount in list(pledges_of(books, identifier)):

@@ -58,9 +58,9 @@ __all__ = ["RULES"]
 _TYPES: Final = frozenset(
     {"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL"}
 )
-"""What two parties can owe each other. Cover for other contracts is pledged; cash and shares are held."""
+"""The ACTUS types that two parties can agree. Collateral is pledged instead, and cash and shares are plain holdings."""
 _MOST_PLEDGES: Final = 16
-"""Of both sides together: all of them move when a contract ends."""
+"""The limit on pledges of both sides together, since all of them move when a contract ends."""
 
 
 def _refused(what: str) -> Refused:
@@ -144,7 +144,7 @@ class SecureContractRule:
         pledged = {(owner, each) for owner, each, _ in pledges_of(books, identifier)}
         if len(pledged | {(account, asset)}) > _MOST_PLEDGES:
             raise _refused(f"more than {_MOST_PLEDGES} assets are pledged")
-        # Who is secured may get it by himself one day, so he has to be somebody who may hold it.
+        # The secured side may receive the collateral automatically, so it must be eligible to hold it.
         spot, key, judged = Spot(Bucket.PLEDGED, identifier), Pledged.key(identifier, account, asset), amount
         if (books.row(Pledged, key) or Pledged()).is_outturn:  # It ends that exemption, so the outturns must pass too.
             judged += amount_in(books, asset, account, spot)

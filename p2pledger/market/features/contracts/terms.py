@@ -52,25 +52,25 @@ __all__ = [
 ]
 
 FAULTS: Final = (InvalidInput, PeerFault, ArithmeticError, LookupError, TypeError, ValueError)
-"""What may come of terms that somebody wrote, or of a bug. Scheduled tasks catch ``faults_of_terms`` instead."""
+"""The errors that evaluating a user's terms, or a bug, can raise. Scheduled tasks catch ``faults_of_terms`` instead."""
 RETRY_MS: Final = 3_600_000
-"""Between two tries to pay, or to learn a price."""
+"""The interval between attempts to make a payment or to read a missing price."""
 LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM"})
 _COST: Final = 8
-"""Of a look at a contract, in settled legs: its terms are reckoned anew each time."""
+"""The base cost of a contract's task, in settled legs. Its schedule is computed again on each run."""
 _EVENTS_OF_COST: Final = 16
-"""So many things on its agenda cost as much as another leg."""
+"""The number of scheduled events that add one settled leg to that cost."""
 _MOST_EVENTS: Final = 1_000
 _MAX_REOPENED_DAYS: Final = 10
 """The longest run of former holidays that ``_as_executed`` looks for."""
 
 
 _MAX_MOVED_DAYS: Final = 31
-"""How far later holidays may move a fixing back, and find its value still in the state."""
+"""How many days holidays added later may move a fixing back. Published values are retained that much longer."""
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
-    """The one that the terms name. Those that everybody knows run on UTC."""
+    """Return the calendar that the terms name. The standard calendars ``NC`` and ``MF`` use UTC."""
     return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
 
 
@@ -96,12 +96,14 @@ def running(
     is_former: bool = False,
     basis_ms: int = 0,
 ) -> Contract:
-    """The contract as the ledger reckons it. InvalidInput where it cannot; ``unknown_calendar``.
+    """Build the ``Contract`` as the ledger executes it. Raise InvalidInput if that fails, or refuse
+    ``unknown_calendar``.
 
-    ``last`` is the moment up to which it has come. That day was a business day, whatever the calendar says since,
-    and the next ``closed_days`` days were not. ``is_former``: use the calendar as rules version 4 left it.
-    ``rules_version`` is the one in its row. A contract keeps it for life: its stored state is a place in that version's
-    schedule, and both sides signed for those payments. 0 means the version that introduced contracts.
+    ``last`` is the time of the last executed event. That day counts as a business day, whatever the calendar says
+    today, and the next ``closed_days`` days do not. With ``is_former``, use the calendar as rules version 4 left it.
+
+    ``rules_version`` comes from the contract's row. A contract keeps it for life: its stored state is a position in
+    that version's schedule, and both sides signed for those payments. 0 means the version that introduced contracts.
     """
     rules_version = rules_version or agreed.rules_version
     terms = Terms.decode(agreed.terms, rules_version)
@@ -137,7 +139,7 @@ def resumed(
     exercised: int = 0,
     basis_ms: int = 0,
 ) -> Contract:
-    """Return ``running`` for a stored state, with exactly the pending events after it (``contracts/progress.py``)."""
+    """Build the ``Contract`` for a stored state, with exactly the events still pending (``contracts/progress.py``)."""
     if not place.has(Gate.EVENTS_HAPPEN_ONCE):
         return running(books, agreed, exercised, state.time, rules_version)
 
@@ -180,7 +182,10 @@ def cost_of(contract: Contract | None) -> int:
 
 
 def next_ms(books: Books, contract: Contract, state: State) -> int | None:
-    """When the ledger does what comes next: on a mere day when its calendar settles, and never on a closed one."""
+    """Return the block time at which the next event runs, or None.
+
+    An event without a time of day runs at the calendar's settlement time. None runs on a closed day.
+    """
     moment = contract.due_after(state)
     if moment is None:
         return None
@@ -225,13 +230,13 @@ def _first_day(contract: Contract, state: State) -> int:
 
 
 def unit_of(books: Books, asset: bytes) -> int:
-    """The smallest unit of an asset, as contracts count."""
+    """Return an asset's smallest unit in the fixed-point scale of contracts."""
     decimals: int = require_asset(books, asset).decimals
     return ONE // int(10**decimals)
 
 
 def end_of(moment: int, period: Cycle | None) -> int:
-    """Of a period that begins at a moment. One that leads beyond all calendars ends with them."""
+    """Return the end of a period that begins at a moment, capped at the last supported date."""
     try:
         return later(moment, period) if period else moment
     except InvalidInput:
@@ -245,7 +250,7 @@ def faults_of_terms(place: BlockContext) -> tuple[type[Exception], ...]:
 
 @contextmanager
 def judging_terms() -> Iterator[None]:
-    """Whatever goes wrong with terms in here is the refusal ``bad_contract``."""
+    """Turn any error in evaluating terms inside this block into the refusal ``bad_contract``."""
     try:
         yield
     except Refused:
@@ -257,7 +262,7 @@ def judging_terms() -> Iterator[None]:
 
 
 def require_few_events(terms: Terms) -> None:
-    """Before any of them is reckoned, for whoever wrote the terms has not paid for that."""
+    """Refuse terms with too many events, before computing any: the sender has not paid for that work."""
     values = {name: value for name, value in terms.given.items() if name in KINDS}
     listed = {name: value if KINDS[name].is_list else (value,) for name, value in values.items()}
     moments = [moment for name, items in listed.items() if KINDS[name].name == "moment" for moment in items]
@@ -275,7 +280,7 @@ def require_few_events(terms: Terms) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Tried(Observed):
-    """Says 2 % of everything, and remembers what it was asked for."""
+    """A stand-in for published values in a trial run. It returns 2 % for every value, and records the requests."""
 
     asked: list[str] = field(default_factory=list)
     moments_asked: list[int] = field(default_factory=list)
@@ -287,13 +292,13 @@ class _Tried(Observed):
 
 
 def require_runs(books: Books, operation: AgreeContract | ServiceBond, contract: Contract) -> None:
-    """Lets it run to its end, as if prices were known."""
+    """Refuse a contract that cannot run to its end in a trial with stand-in prices and rates."""
     if len(contract.agenda) > _MOST_EVENTS:
         raise Refused(Reason.BAD_CONTRACT, f"{len(contract.agenda):,} events are more than {_MOST_EVENTS:,}")
     told = _Tried()
     calendar = calendar_of(books, contract.terms)
     tried = contract_of(contract.terms, told, is_open=calendar.is_business_day, rules_version=contract.rules_version)
-    # Receipts are alike at all nodes: sets have an order of their own at each, and so has what Python deems a letter.
+    # Receipts must be equal on all nodes, but the order of sets and Python's Unicode tables may differ.
     events = tried.project()
     for currency in sorted({event.currency for event in events}):
         if not currency.isascii():

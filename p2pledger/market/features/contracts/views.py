@@ -38,12 +38,12 @@ def contracts(read: Reading, fields: Fields) -> Contracts:
 
 
 def contract(read: Reading, fields: Fields) -> Contracts:
-    """One contract, ended or not; told to those who may read one of its sides."""
+    """One contract, ended or not, for readers who may read one of its sides."""
     return _as_released(contract_with_progress(read, fields))
 
 
 def _as_released(found: Contracts) -> Contracts:
-    """Clients of released versions refuse a line with more fields. Fields that have their defaults are not encoded."""
+    """Clear the fields that released clients do not know and would refuse. Default values are not encoded."""
     return replace(found, lines=tuple([replace(line, rules_version=0, progress=b"") for line in found.lines]))
 
 
@@ -120,7 +120,7 @@ def _next(read: Reading, row: ContractRow) -> str:
 
 
 def untold_text(read: Reading, publishers: tuple[bytes, ...], what: str, next_ms: int) -> str:
-    """Who has to publish which value."""
+    """Return a sentence that says who must publish a missing value."""
     names = " or ".join(map(read.called, publishers))
     return f"{names} has to publish {what}; the ledger tries again at {time_text(next_ms)}"
 
@@ -131,7 +131,7 @@ def _blocked(row: ContractRow, why: str) -> tuple[set[bytes], str]:
 
 
 def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[set[bytes], str]:
-    """Whom a margin agreement waits for, and what they have to do."""
+    """Return the accounts that a margin agreement waits for, and a description of the action needed."""
     if margin.untold:
         return set(row.terms.publishers), untold_text(read, row.terms.publishers, margin.untold, margin.next_ms)
     if margin.blocked:
@@ -144,7 +144,7 @@ def margin_needs(read: Reading, row: ContractRow, margin: MarginRow) -> tuple[se
 
 
 def needed_by(read: Reading, row: ContractRow) -> tuple[set[bytes], str]:
-    """Whom a contract waits for, and what they have to do."""
+    """Return the accounts that a contract waits for, and a description of the action needed."""
     return next_step(read, row)[1:]
 
 

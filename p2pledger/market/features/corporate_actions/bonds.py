@@ -75,19 +75,20 @@ __all__ = ["RULES", "BondRow", "service_bond"]
 _PAYMENTS: Final = {"IP": ActionKind.INTEREST, "PR": ActionKind.AMORTISATION, "MD": ActionKind.REDEMPTION}
 _TYPES: Final = ("PAM", "LAM", "NAM", "ANN", "LAX")
 FIXINGS: Final = frozenset({"RR", "SC"})
-"""Events that ask a publisher, and so wait for their own day."""
+"""The events that read a published value, and so cannot be processed before their own day."""
 _NOT_OF_BONDS: Final = ("feeRate", "purchaseDate", "terminationDate", "settlementCurrency")
 _NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
 STALLED: Final = "its next payment cannot be calculated, or is too large"
 """``BondRow.untold`` of a bond that waits for new terms."""
 _FINEST: Final = 10**9
-"""Greatest denominator of what ``per`` units get."""
+"""The largest denominator of the payment for ``per`` units."""
 
 
 @dataclass(frozen=True, slots=True)
 class BondRow(PartRow):
-    """Under an asset: its terms, the state behind the last event that was dealt with, and when the ledger goes on (0:
-    never). ``announced`` counts its corporate actions. ``untold`` names the value that it waits for."""
+    """A serviced bond, by asset: its terms, the state after the last processed event, and the time of its next task (0
+    for none). ``announced`` counts its corporate actions. ``untold`` names the published value that it waits for.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 8
@@ -100,7 +101,7 @@ class BondRow(PartRow):
     rules_version: Annotated[int, since(5)] = 0
     """The version under which its present terms were signed (``contracts/terms.py``)."""
     progress: Annotated[bytes, since(5)] = b""
-    """Says with ``state`` which events have happened (``contracts/progress.py``)."""
+    """Together with ``state``, records which events have happened (``contracts/progress.py``)."""
     timer_ms: Annotated[int, since(6)] = 0
     """The end of the day of ``next_ms``."""
     divisor: Annotated[int, since(6)] = 0
@@ -192,7 +193,7 @@ def _record_day(calendar: CalendarRow, terms: ServiceBond, day: int) -> int:
 
 
 def _wake(books: Books, place: BlockContext, row: BondRow, time_ms: int) -> None:
-    """Writes the row, and lets the ledger go on at this time; 0: never."""
+    """Write a bond's row, and reschedule its task for this time; 0 for never."""
     reference = row.terms.asset + bytes(16)
     unschedule(books, row.next_ms, DueKind.BOND, reference)
     if time_ms:
@@ -249,7 +250,7 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
         books.back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             _wake(books, place, replace(row, untold=error.what), place.time_ms + RETRY_MS)
-        # The terms ran to their end when they were signed, but not with these values and this calendar.
+        # The trial run succeeded when the terms were signed, but with other values and another calendar.
         elif place.has(Gate.CONTRACT_AMOUNTS_FIT):
             _wake(books, place, replace(row, untold=STALLED), place.time_ms + DAY_MS)
         else:
@@ -258,7 +259,7 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
 
 
 def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) -> None:
-    """Deals with the next event, if its time has come."""
+    """Process the bond's next event if it is due, and schedule the task again."""
     state, calendar = State.decode(row.state), calendar_of(books, contract.terms)
     ahead = [due for due in contract.agenda if (due.time, due.rank) > (state.time, state.rank) and due.type]
     if not ahead:
@@ -301,7 +302,7 @@ def next_event(contract: Contract, state: State) -> tuple[Event, State, bool] | 
 def action_for(books: Books, place: BlockContext, row: BondRow, calendar: CalendarRow, event: Event) -> ActionRow:
     """Return the corporate action that pays an event."""
     terms, kind, money = row.terms, _PAYMENTS[event.type], asset_id(event.currency)
-    # A payoff is cut after 18 decimals. The nearest small fraction is the exact one again: a third, times 3, is 1.
+    # A payoff is cut after 18 decimals. The nearest small fraction restores the exact one: a third, times 3, is 1.
     exact = Fraction(event.payoff * (row.divisor or 1), unit_of(books, money))
     if exact > U64_MAX and place.has(Gate.CONTRACT_AMOUNTS_FIT):
         raise InvalidInput(STALLED, code="bad_contract")

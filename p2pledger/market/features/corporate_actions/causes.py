@@ -43,7 +43,7 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Explanation:
-    """Show old units, new units, fraction and price together: holders cannot check cash in lieu otherwise."""
+    """Explain a reorganisation's movement with old units, new units, fraction and price, to check cash in lieu."""
     terms, credit = booking.terms, booking.credit
     if (key := (Booking, terms.by, terms.salt)) not in block.memo:  # A block has hundreds of one action.
         kind = BusinessCause[terms.kind.name]

@@ -146,7 +146,10 @@ def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> N
 
 
 def reduce_for_order(books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int) -> bool:
-    """After the record date the holder may be unable to elect again, so an order frees only what it takes."""
+    """Free only the part of an election that a regulatory order takes, and return whether that was done.
+
+    After the record date the holder may be unable to elect again, so the rest of the election stays.
+    """
     row = books.row(Election, Election.key(reference))
     assert row is not None, "units are set aside for an election that has ended"
     if not place.has(Gate.EVENTS_IN_DATE_ORDER) or place.time_ms < require_action(books, row.action).record_ms:

@@ -1,4 +1,4 @@
-"""One batch of an action's holders is recorded, paid or deleted: by the rule, and plain holders by the core.
+"""Records, pays or deletes one batch of an action's holders. The core handles plain holders, and Python the rest.
 
 The core records a holding without customers' shares. It pays an account without flags or customers, if the action is
 fully funded and no guard watches its money or its payer. ``servicing.py`` schedules the batches.
@@ -35,7 +35,7 @@ from p2pledger.primitives.market.actions import AnnounceAction, Rounding
 
 READING_COST: Final = 2
 MOVING_COST: Final = 4
-"""Of ``due_per_block``, for a holder who is only counted, recorded or deleted, and for one whose units move.
+"""Costs in ``due_per_block``: of a holder who is only counted, recorded or deleted, and of one whose units move.
 
 A large action fills every block for a while, and all other transactions wait for that work. By default it is 256
 payments or conversions, which take a validator about as long as the block's consensus does.

@@ -101,9 +101,9 @@ def paid_security(row: ActionRow) -> bytes:
 
 
 def is_being_paid(books: Books, identifier: bytes, row: ActionRow) -> bool:
-    """Return whether only the ledger's own work stands between a due payment and its end.
+    """Return whether a due payment waits for nothing but the ledger's own tasks.
 
-    A payment that waits for the issuer's money is not, nor a redemption that waits for encumbered units.
+    It is false for a payment that waits for the issuer's money, and for a redemption that waits for encumbered units.
     """
     if row.status is ActionStatus.RECORDED:
         return not row.missing or (row.is_drawn and is_scheduled(books, row.pay_ms, DueKind.PAY_HOLDERS, identifier))
@@ -162,7 +162,8 @@ def update_closure(books: Books, place: BlockContext, asset: bytes) -> None:
         if row.terms.asset == asset and (before is not None or not has_timer(books, identifier, row))
     ]
     closure = None
-    if held and require_asset(books, asset).kind is not AssetKind.MONEY:  # All business would wait for money.
+    # Closing a money's register would stop all business.
+    if held and require_asset(books, asset).kind is not AssetKind.MONEY:
         record_ms, rank, identifier = min(held)
         closure = Closure(identifier, record_ms - (rank is Rank.INCOME_OR_VOTE), is_held=True)
     if closure != before:
@@ -170,7 +171,7 @@ def update_closure(books: Books, place: BlockContext, asset: bytes) -> None:
 
 
 def put_closure(books: Books, asset: bytes, closure: Closure | None) -> None:
-    """Close or reopen a register. The tasks that waited for an earlier closure get their turn."""
+    """Close or reopen a register, and resume the tasks that waited for an earlier closure."""
     if books.row(Closure, Closure.key(asset)) is not None:
         schedule_resumption(books, asset)
     books.put(Closure, Closure.key(asset), closure)

@@ -72,7 +72,7 @@ from p2pledger.primitives.schema.fields import (
 
 
 def declare_corporate_actions(catalogue: Catalogue) -> Feature:
-    """A reorganisation visits the rows of every feature in the catalogue."""
+    """Declare the feature. It needs the catalogue, because a reorganisation visits the rows of every feature."""
     return Feature(
         name="corporate actions",
         rows=(

@@ -29,7 +29,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import asset_text
 
 _ROWS_PER_COST: Final = 32
-"""So many rows that a follower need not visit cost as much as one that it does."""
+"""The number of skipped rows that cost as much as one row that a follower visits."""
 
 
 def _followers_of(catalogue: Catalogue, place: BlockContext, stage: Stage) -> list[Follower[Any]]:

@@ -1,4 +1,4 @@
-"""What announced reorganisations will bring, each on the units that earlier ones leave."""
+"""Forecasts the outturns of announced reorganisations, each applied to the units that earlier ones leave."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from p2pledger.primitives.text.amounts import decimal_text
 
 
 def outturns(read: Reading, fields: Fields) -> Outturns:
-    """What announced reorganisations would bring a party's accounts, in pages."""
+    """A page of the outturns that a party's accounts would get from announced reorganisations."""
     accounts = read.accounts_for("the outturns of", fields.binary("party", 32))
     lines = (
         OutturnLine(
@@ -47,7 +47,10 @@ def _position(line: OutturnLine) -> bytes:
 
 
 def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]:
-    """Yield the expected outturns. Those of a tender with limits are not agreed. Subscription money is not free."""
+    """Yield the expected outturns as cash flows. Those of a tender with limits are marked as not agreed.
+
+    Subscription money is no outflow here, because it has already left the free balance.
+    """
     for action, row in announced_reorganisations(read):
         terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
         is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)

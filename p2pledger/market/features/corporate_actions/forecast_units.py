@@ -37,7 +37,7 @@ class UnitsForecast:
                     found[identifier] = other
                     waiting.append((identifier, other))
         self.earlier: list[tuple[Reorganisation, Change | None]] = []
-        """Each with its effect on units without an election, if it has one."""
+        """The preceding reorganisations, each with its effect on units without an election, if it has one."""
         for identifier in sorted(found, key=lambda each: event_position(books, each, found[each])):
             row = require_reorganisation(books, identifier)
             terms = row.terms
@@ -46,12 +46,12 @@ class UnitsForecast:
                 supply = row.circulating or circulating(books, terms.asset)
                 self.earlier.append((row, Change(books, terms, supply) if terms.is_mandatory else None))
         self.action = action
-        """The action with its terms for these units."""
+        """The action, with its terms restated for the forecast units."""
         for _, change in self.earlier:
             self.action = after_split(read.place, change, self.action) if change else self.action
 
     def held(self, account: bytes) -> int:
-        """Return what an account will hold."""
+        """Return the units that an account will hold after the earlier reorganisations."""
         read, gained = self._read, Counter[bytes]()
         for row, change in self.earlier:
             terms = row.terms
@@ -67,7 +67,7 @@ class UnitsForecast:
         return min(max(read.books.holding(self._asset, account).total + gained[self._asset], 0), U64_MAX)
 
     def traded(self, asset: bytes, units: int) -> int:
-        """Return what a claim to so many units of any asset will have become."""
+        """Return the units of the action's asset that a claim to ``units`` of ``asset`` will have become."""
         amounts = Counter({asset: units})
         for _, change in self.earlier:
             _convert(amounts, change)

@@ -1,4 +1,4 @@
-"""Has the core count and convert the plain holdings of a reorganisation (``holdings/bulk_tasks.py``).
+"""Uses the core to count and convert the plain holdings of a reorganisation (``holdings/bulk_tasks.py``).
 
 A plain holding is one position: all its units are free, and no customer has a share. To be converted, its account must
 have no flags, and no guard may watch the asset, the outturns or their payer. A partial call is left to the rule.
@@ -29,7 +29,9 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 
 class Run(NamedTuple):
-    """So many ``holdings`` up to ``mark``, with their old ``units``, and the sums of their other ``credits``."""
+    """The result of one run of the core: the number of ``holdings`` up to ``mark``, their old ``units``, and the sums
+    of their other ``credits``.
+    """
 
     mark: bytes
     holdings: int = 0
@@ -46,7 +48,7 @@ class _Column(NamedTuple):
 
 
 class PlainHoldings:
-    """The outturns of a change as the core takes them."""
+    """A reorganisation's outturns in the format of the core, for converting plain holdings in bulk."""
 
     def __init__(self, change: Change) -> None:
         self._change = change
@@ -58,7 +60,7 @@ class PlainHoldings:
         self._outturns = self._for_core()
 
     def _for_core(self) -> list[tuple[bytes, CoreRatio, CoreRatio | None]]:
-        """Return no outturns if the core cannot work with them."""
+        """Return the outturns in the core's format, or an empty list if the core cannot compute them."""
         change = self._change
         outturns: list[tuple[bytes, CoreRatio, CoreRatio | None]] = []
         if change.terms.kind is ReorganisationKind.PARTIAL_CALL:

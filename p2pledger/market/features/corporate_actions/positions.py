@@ -96,7 +96,7 @@ def free_position(account: bytes, units: int) -> Position:
 
 
 class Margin:
-    """Counts what positions may need beyond their credits once resting business is cancelled. It takes them in order.
+    """Counts the extra funding that positions may need once resting business is cancelled. Add positions in order.
 
     Cancelling merges an account's reserved units with its free ones, so that fractions add up to whole units. A
     committed position may also split, because the units of its open trades stay. In a partial call, any of this shifts
@@ -138,7 +138,7 @@ def convert(books: Books, place: BlockContext, change: Change, position: Positio
 
 
 def restatement(change: Change, position: Position, new: int) -> Movement:
-    """Return the movement that makes a position ``new`` units, which are more or fewer than it has."""
+    """Return the movement that creates or destroys units so that a position has ``new`` units."""
     asset, account, spot, old = change.asset, position.account, position.spot, position.units
     purpose = Purpose(Booking(change.terms, old, new), change.id)
     if new < old:

@@ -173,9 +173,9 @@ def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: Acti
 
 
 def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
-    """Begin to record a class in every register to which its units can have crossed. Return the cost.
+    """Begin to record a share class's voters in every register to which its units can have crossed. Return the cost.
 
-    A register in which the date has to wait comes here again when its turn has come. No units cross meanwhile.
+    If the record date is held in a register, this is called again for it when it is released. No units cross meanwhile.
     """
     home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
     is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None

@@ -30,15 +30,17 @@ from p2pledger.primitives.frozen_records import replace
 __all__ = ["next_round_ms", "redeem_next"]
 
 _DELISTING_MS: Final = 600_000
-"""So long after the record date, delisted books may still be releasing the units of their trading orders."""
+"""How long after the record date delisted books may still be releasing the units of their trading orders."""
 _RETRY_MS: Final = 60_000
 
 
 def redeem_next(
     books: Books, place: BlockContext, identifier: bytes, row: ActionRow, piece: int
 ) -> tuple[ActionRow, int]:
-    """Pays the next holders: (the action as it is then, how many were looked at). After the last one ``paid_to`` is
-    empty again."""
+    """Redeem the next batch of holders. Return the updated action and the number of holders visited.
+
+    After the last holder, ``paid_to`` is empty again.
+    """
     terms, asset = row.terms, row.terms.asset
     holders = list(islice(holders_behind(books, asset, row.paid_to), piece))
     for account, customer, share in holders:
@@ -57,7 +59,7 @@ def redeem_next(
 
 
 def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
-    """When the ledger goes on with units that are left."""
+    """Return the time of the next attempt to redeem the remaining units."""
     if row.paid_to:
         return place.time_ms
     if place.time_ms < row.record_ms + _DELISTING_MS and not books.is_empty(Table.ORDER_BOOKS):
@@ -66,7 +68,7 @@ def next_round_ms(books: Books, place: BlockContext, row: ActionRow) -> int:
 
 
 def _from_customer(books: Books, place: BlockContext, asset: bytes, account: bytes, customer: bytes, share: int) -> int:
-    """Gives up a customer's share, unless an order reaches it; how many units that were."""
+    """Take a customer's share for redemption, unless a regulatory order covers it. Return the units taken."""
     try:
         require_unordered(books, place, account, asset, customer, share)
     except Refused:

@@ -77,12 +77,12 @@ from p2pledger.primitives.reasons import Reason
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 _MAX_WAITS: Final = 1_500
-"""In rules version 5 it lapses after so many attempts on a busy asset, which take about a day."""
+"""In rules version 5, the attempts on a busy asset after which a reorganisation lapses. They take about a day."""
 _MAX_PARKED: Final = 1_024
-"""So many parked tasks are searched for those of running reorganisations."""
+"""The limit on parked tasks that are searched for those of running reorganisations."""
 _RESUME_PAGE: Final = 1_024
 _MAX_FROZEN: Final = 512
-"""The holdings whose outturns a freeze of all holders can hold, if it comes after the commit point."""
+"""The limit on holdings whose outturns a freeze of all holders can hold, if it comes after the commit point."""
 
 
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
@@ -120,9 +120,9 @@ def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, ro
 
 
 def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int:
-    """Return until when a reorganisation waits for parties that a stop, an outage or a closure has kept from acting.
+    """Return the end of the grace period for parties that a stop, an outage or a closure has kept from acting.
 
-    Its record date stays, and so does its place among the other events.
+    The reorganisation keeps its record date, and its place among the other events.
     """
     terms = row.terms
     closure = books.row(Closure, Closure.key(terms.asset))
@@ -146,7 +146,7 @@ def _decide_grace(books: Books, place: BlockContext, row: Reorganisation) -> int
 
 
 def _lacks_funding(books: Books, row: Reorganisation, change: Change) -> bool:
-    """Estimate it as if all units were one position."""
+    """Return whether the announcing account cannot fund the outturns, estimated as if all units were one position."""
     needs = change.outturn(change.circulating)
     return any(
         funding_in(books, row, asset) + books.holding(asset, row.terms.by).free < needs.get(asset, 1)
@@ -155,7 +155,10 @@ def _lacks_funding(books: Books, row: Reorganisation, change: Change) -> bool:
 
 
 def _is_another_running(books: Books, place: BlockContext) -> bool:
-    """Conversions take turns, because they may share open business. One that is parked or postponed loses its turn."""
+    """Return whether another conversion is running. One that is parked or postponed does not count.
+
+    Conversions run one at a time, because they may share open business.
+    """
     running = conversions(books)
     if not running or not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return bool(running)
@@ -192,7 +195,10 @@ def require_room_for_freeze(books: Books, asset: bytes) -> None:
 
 
 def require_no_paged_seizure(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Refuse a seizure from too many customers to note, while a spin-off waits whose outturns stay with them."""
+    """Refuse a seizure that needs several blocks while a spin-off is waiting.
+
+    It reaches too many customers to note each, and the spin-off's outturns must stay with them.
+    """
     for identifier in involved_in(books, asset) if is_being_seized(books, [asset]) else ():
         row = books.row(Reorganisation, Reorganisation.key(identifier))
         if row is not None and row.terms.asset == asset and is_spun_off_by(books, row.terms, place.time_ms):

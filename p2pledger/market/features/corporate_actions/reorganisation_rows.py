@@ -48,7 +48,7 @@ class Total(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Reorganisation(PartRow):
-    """Under the identifier of its ``ActionRow``: the terms of a reorganisation, and how far it has come.
+    """A reorganisation's terms and progress, by the identifier of its ``ActionRow``.
 
     ``elected`` has the units of each option. Within a step, ``follower`` numbers the current follower, ``after`` is the
     last key or position that is done, and ``seen`` the units up to there. ``needs`` is what the announcing account must
@@ -84,7 +84,7 @@ class Reorganisation(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Election(PartRow):
-    """Under ``election_id``: the units for which an account has elected an option, and its subscription money."""
+    """Keyed by ``election_id``: the units for which an account has elected an option, and its subscription money."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 26
@@ -97,7 +97,7 @@ class Election(PartRow):
 
 
 def election_id(action: bytes, account: bytes, option: int) -> bytes:
-    """The elections of one action are neighbours."""
+    """Return an election's identifier. The elections of one action sort together."""
     return action[:16] + sha256(action + account + bytes((option,))).digest()[:16]
 
 

@@ -44,9 +44,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 MAX_INVOLVED: Final = 16
-"""The most unfinished actions that reorganise a security or pay in it."""
+"""The limit on unfinished actions that reorganise a security or pay in it."""
 _MAX_LISTED: Final = 2 * MAX_INVOLVED
-"""With those that were withdrawn, and still return their elections."""
+"""The same limit, including withdrawn actions that are still returning their elections."""
 
 
 def signers_of(books: Books, terms: AnnounceReorganisation) -> Iterator[bytes]:
@@ -175,7 +175,7 @@ def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, recor
 def involve(
     books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False, supersedes: bool = False
 ) -> None:
-    """Note that an action states quantities of a security. None may outlast a change of that security's units."""
+    """List an action as involving quantities of a security. Refuse it if it would outlast a change of those units."""
     listed = [each for each in involved_in(books, asset) if each != identifier]
     earlier = not_announced_for_later(books, asset, identifier, record_ms if supersedes else U64_MAX)
     others = {each: action for each, action in earlier.items() if action.status is not ActionStatus.WITHDRAWN}

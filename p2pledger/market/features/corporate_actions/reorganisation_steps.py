@@ -1,4 +1,4 @@
-"""What the steps of a reorganisation share: their order, their page size, the funding, and the lapse."""
+"""Helpers for the steps of a reorganisation: their order, their page size, the funding, and the lapse."""
 
 from __future__ import annotations
 
@@ -57,5 +57,5 @@ def needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
 
 
 def add_needs(books: Books, identifier: bytes, credits: Iterable[Credit]) -> None:
-    """For followers of ``Stage.FUND``: count the credits of a claim that is no position."""
+    """Add the credits of a claim that is not a position to the funding needs. For followers of ``Stage.FUND``."""
     put_reorganisation(books, needing(require_reorganisation(books, identifier), credits))

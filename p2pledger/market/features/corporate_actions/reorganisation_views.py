@@ -152,7 +152,7 @@ def _change(read: Reading, terms: AnnounceReorganisation, option: int = 0) -> Ch
 def _by_default(
     read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position], *, with_margin: bool = False
 ) -> Counter[bytes]:
-    """Return the outturns of so many units without an election, which lie in the positions ``held``.
+    """Return the default outturns of ``units`` without an election, which are held in the positions ``held``.
 
     Each position has its own fraction. Those beyond the limit, and those hidden from the reader, count as one.
     """
@@ -237,7 +237,7 @@ def tasks(read: Reading, accounts: Collection[bytes]) -> Iterator[TaskLine]:
 
 
 def _funding_tasks(read: Reading, row: Reorganisation, end_ms: int) -> Iterator[TaskLine]:
-    """Yield what the announcing account lacks, by asset."""
+    """Yield a task for each asset that the announcing account lacks."""
     terms = row.terms
     for asset, need in (dict.fromkeys(_change(read, terms).others, 0) | needs_of(read, row)).items():
         has = paid_in(read, terms, asset) + read.books.holding(asset, terms.by).free

@@ -189,7 +189,7 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
 
     count = in_runs(books, limit, in_core, in_python)
     if is_counting:
-        # The core's runs pass ``margin`` by, and end with an account. Both paths must store the same row.
+        # The core's runs bypass ``margin``, and end with an account. Both paths must store the same row.
         is_inside = margin.merged and not is_last_of_account(books, change.asset, after)
         row = replace(needing(row, counted), merged=margin.merged if is_inside else 0)
     else:
@@ -210,7 +210,7 @@ def _called(change: Change, seen: int, position: Position) -> int:
 
 
 def _fund(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:
-    """Make sure that nothing can fail from here on."""
+    """Run the step FUND: draw the missing funding, so that no later step can fail."""
     if row.cancels_last and row.terms.is_mandatory:
         visited, cost = run_followers(catalogue, books, place, row)
         if visited.step is Step.FUND:
@@ -273,4 +273,4 @@ _STEPS_WITH_FOLLOWERS: Final[Mapping[Step, Callable[[Catalogue, Books, BlockCont
     Step.FUND: _fund,
     Step.SETTLE_ELECTIONS: _exchange_elections,
 }
-"""Each of the other steps is a ``Stage``, in which only the rows of the features follow."""
+"""The steps with their own function. Each other step is a ``Stage``, which only runs the features' followers."""

@@ -57,12 +57,12 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: ActionRow) -> in
 
 
 def needs_of_open_action(books: Books, place: BlockContext, key: bytes, row: OpenAction) -> Iterator[Need]:
-    """Claims on it may arise after this survey, and outlast it."""
+    """Keep an open action's data: claims on it may arise after this retention survey, and outlast it."""
     return needs_of_action(books, key[17:49])
 
 
 def needs_of_obligation(books: Books, place: BlockContext, key: bytes, row: Obligation) -> Iterator[Need]:
-    """The view of income shows owed income with its action."""
+    """Keep the action behind an obligation, because the income view shows owed income with its action."""
     if row.cause in (DebtCause.INCOME, DebtCause.MARKET_CLAIM):
         yield from needs_of_action(books, row.reference)
 

@@ -159,7 +159,7 @@ def _has_other_redemption(books: Books, terms: AnnounceAction) -> bool:
 
 
 def has_room(books: Books, asset: bytes) -> bool:
-    """Whether one more action of the asset may be open."""
+    """Return whether one more action of the asset may be open."""
     return len(open_actions_of(books, asset)) < _MOST_AT_ONCE
 
 
@@ -305,7 +305,10 @@ def _require_ex_day(row: ActionRow, before: ActionRow | None, place: BlockContex
 
 
 def _require_redemption(books: Books, terms: AnnounceAction) -> None:
-    """Units still change hands during a redemption, so the funding suffices only if amounts are rounded down."""
+    """Validate a redemption's terms.
+
+    Units still change hands during a redemption, so the funding suffices only if amounts are rounded down.
+    """
     require_redeemable(books, terms.asset)
     if terms.year_days or terms.rounding is not Rounding.DOWN:
         raise Refused(Reason.BAD_ACTION, rule="a redemption has no rate, and is rounded down")
@@ -396,7 +399,7 @@ def _pay_in(
     return row
 
 
-# By itself ------------------------------------------------------------------------------------------------------------
+# Scheduled tasks ------------------------------------------------------------------------------------------------------
 
 
 def _piece(place: BlockContext) -> int:
@@ -460,7 +463,7 @@ def _pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
-    """Return a row's part of the exact total. Add up the customers of an account whose sum has stopped at 64 bits."""
+    """Return a row's part of the exact total. Also sum the customers of an account whose sum is capped at 64 bits."""
     account_key = Entitled.key(identifier, key[33:65])
     account = books.row(Entitled, account_key)
     amount = entitlement(terms, entitled, is_exact=True)
@@ -587,7 +590,7 @@ def _end(
     left, spot, payer = row.paid_in - row.paid, Spot(Bucket.PAID_IN, identifier), row.terms.by
     row = replace(row, status=status, ended_ms=place.time_ms)
     _release_rights(books, row.terms)
-    # The action has ended before its money is free, for an order may take that then.
+    # End the action before freeing its money, because a regulatory order may take it then.
     put_action(books, identifier, row)
     if status is ActionStatus.PAID:
         schedule(books, claims_end_ms(books, row), DueKind.PAY_HOLDERS, identifier)

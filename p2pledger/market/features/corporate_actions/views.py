@@ -85,7 +85,7 @@ def _line(read: Reading, identifier: bytes, row: ActionRow) -> ActionLine:
 
 
 def _next(read: Reading, row: ActionRow) -> str:
-    """What happens next, for holders and issuer."""
+    """Describe an action's next step, for the holders and the issuer."""
     is_redemption = row.terms.kind is ActionKind.REDEMPTION
     match row.status:
         case ActionStatus.ANNOUNCED if is_redemption:
@@ -109,14 +109,17 @@ def _next(read: Reading, row: ActionRow) -> str:
 
 
 def lacking(read: Reading, row: ActionRow) -> bool:
-    """Whether the issuer has to act: the ledger cannot draw what is missing. Only he may learn it in advance."""
+    """Return whether the issuer must act, because the ledger cannot draw the missing money.
+
+    Only the issuer may learn this before the payment date.
+    """
     if row.is_drawn and row.pay_ms > read.place.time_ms:
         return row.missing > read.books.holding(row.terms.money, row.terms.by).free
     return bool(row.missing)
 
 
 def missing_text(read: Reading, row: ActionRow) -> str:
-    """What the issuer has still to pay in, and what happens when he does."""
+    """Describe the amount that the issuer has yet to pay in, and when the holders are then paid."""
     missing = f"{amount_text(row.missing, read.decimals(row.terms.money))} {asset_text(row.terms.money)}"
     when = "at once" if row.pay_ms <= read.place.time_ms else f"from {time_text(row.pay_ms)} on"
     text = f"{read.called(row.terms.by)} has to pay in {missing} more; then all holders are paid {when}"
@@ -126,7 +129,7 @@ def missing_text(read: Reading, row: ActionRow) -> str:
 
 
 def unpaid_actions(read: Reading) -> Iterator[tuple[bytes, ActionRow]]:
-    """Those that are neither paid nor withdrawn, by their identifiers, asset after asset."""
+    """Yield the actions that are neither paid nor withdrawn, with their identifiers, ordered by asset."""
     for key, _ in read.books.rows(OpenAction):
         row = require_action(read.books, key[17:49])
         if not row.ended_ms:

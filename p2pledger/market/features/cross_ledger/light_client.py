@@ -51,9 +51,9 @@ _REASONS: Final = {
 
 
 def _checked(check: Callable[[], T]) -> T:
-    """Turn a fault in foreign bytes into a refusal.
+    """Run a check of foreign bytes, and turn its PeerFault into a refusal.
 
-    It is raised outside the handler: a refusal whose context comes from the core would stop the node.
+    The refusal is raised outside the ``except`` block: a refusal whose context comes from the core would stop the node.
     """
     try:
         return check()

@@ -65,7 +65,10 @@ class RelayVotesRule(_Unsigned):
 
 
 def _apply_votes(books: Books, place: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
-    """Return whether any was new. If a repeated one refused the rest, one front-runner could stall every batch."""
+    """Apply the proved votes, and return whether any was new.
+
+    A repeated vote is skipped. If it refused the rest, one front-runner could stall every batch.
+    """
     is_new = False
     for number, each in enumerate(operation.votes):
         if not each.vote or not rows.has(VoteRow.key(each.trade), VOTE_ROWS[each.vote], each.path):
@@ -82,7 +85,10 @@ def _apply_votes(books: Books, place: BlockContext, operation: RelayVotes, rows:
 
 
 def _apply_checkpoint(books: Books, place: BlockContext, operation: RelayVotes, rows: ForeignRows) -> bool:
-    """Return whether it has advanced. It counts only up to this ledger's time, so a wrong clock cannot fix it ahead."""
+    """Apply the proved checkpoint, and return whether it has advanced.
+
+    It is capped at this ledger's time, so a wrong foreign clock cannot set it in the future.
+    """
     if not operation.checkpoint_ms and not operation.checkpoint_path:
         return False
     row = Checkpoint(operation.checkpoint_ms).encode()

@@ -1,8 +1,8 @@
 """The units of a trade, from the earmark to the finish.
 
-Every market rule has its say at the earmark, which also reserves the receiver's place among the holders and its trust
-limit. The finish asks none of them. The units wait in the bucket PLEDGED, so a later regulatory order reaches them only
-if they return. The receiver's holding cannot overflow, because no register's total does.
+All market rules are checked at the earmark, which also reserves the receiver's place among the holders and its trust
+limit. The finish checks none of them. The units wait in the bucket PLEDGED, so a later regulatory order reaches them
+only if they return. The receiver's holding cannot overflow, because no register's total does.
 
 Only a market-wide stop, or a register that is closed for a reorganisation, delays a finish. The decision is stored, and
 a scheduled task moves whatever the units have become.
@@ -45,7 +45,7 @@ from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.credit import LimitKind
 
 _MAX_INLINE: Final = 2
-"""A relay's work charge covers so many movements for each vote. Larger trades finish on the budget of tasks."""
+"""The movements per vote that a relay's work charge covers. Larger trades finish in a scheduled task."""
 _CLOSED: Final = int(AssetFlag.CLOSED)
 _TRUST_LIMITED: Final = int(AccountFlag.TRUST_LIMITED)
 
@@ -106,7 +106,10 @@ def conclude(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
 
 
 def _is_closed(books: Books, asset: bytes) -> bool:
-    """``Books.asset`` would note the read, and a closed register would then refuse the whole transaction."""
+    """Return whether an asset's register is closed.
+
+    It avoids ``Books.asset``, which would note the read, so that a closed register would refuse the whole transaction.
+    """
     return bool(decoded_row(Asset, books.read(Table.ASSETS, asset) or b"").flags & _CLOSED)
 
 
@@ -143,14 +146,17 @@ def _finish(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
 
 
 def _follow_trade(books: Books, place: BlockContext, change: Change, key: bytes, row: CrossTradeRow) -> None:
-    """A leg delivers all outturns of its units. The other ledgers' legs stay as agreed."""
+    """Replace a trade's earmarked units by all their outturns. The other ledgers' legs stay as agreed."""
     legs = [units.leg for units in row.units if units.asset == change.asset]
     if not legs or not row.is_open:
         return
     record_ms, assets = require_action(books, change.id).record_ms, (change.asset, *change.others)
 
     def changed_ms(asset: bytes) -> int:
-        """Before rules version 6, the record dates of the other assets did not wait for the outturns."""
+        """Return the time from which the outturns in this asset count as earmarked.
+
+        Before rules version 6, the record dates of the other assets did not wait for the outturns.
+        """
         if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
             return old_units_until_ms(books, asset, place.time_ms)
         return record_ms if asset == change.asset else place.time_ms

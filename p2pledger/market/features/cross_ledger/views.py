@@ -42,9 +42,9 @@ from p2pledger.primitives.responses.cross_ledger import (
 )
 
 CURSOR_BYTES: Final = 40
-"""A deadline and a trade."""
+"""The length of a cursor: a deadline and a trade's identifier."""
 TRADES_PAGE: Final = 100
-"""A trade with all its legs and ledgers has 3 kB."""
+"""The trades on one page. A trade with the maximum of legs and ledgers takes 3 kB."""
 
 
 def ledger_links(read: Reading, fields: Fields) -> LedgerLinks:
@@ -97,7 +97,7 @@ def trade_votes(read: Reading, fields: Fields) -> TradeVotes:
 
 
 def cross_trade(read: Reading, fields: Fields) -> CrossTrade:
-    """Where a trade across ledgers stands on this one, and what it waits for."""
+    """The status on this ledger of a trade across ledgers, and what it waits for."""
     trade = fields.binary("trade", 32)
     if (row := trade_of(read.books, trade)) is not None:
         if not _may_read(read, row):

@@ -58,7 +58,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_REFUSALS: Final = 1_024
-"""Of one party, without proof. All accounts without a party share one quota, since anybody can open them."""
+"""The limit on one party's refusals without proof. Accounts without a party share one quota: anybody can open them."""
 REFUSAL_KEPT_MS: Final = 7 * DAY_MS
 _EARMARKED: Final = VoteRow(TradeVote.EARMARKED)
 
@@ -200,7 +200,7 @@ class RefuseTradeRule:
 
 
 def _is_named(operation: RefuseTrade, ledger: bytes) -> bool:
-    """Return whether the operation shows this ledger's part, and that names the signer."""
+    """Return whether the operation reveals this ledger's part of the trade, and that part names the signer."""
     shown = operation.salt, operation.legs, operation.calendar, operation.refusers, operation.as_of_ms
     if any(shown) and PartDigest(ledger, part_digest(*shown)) not in operation.parts:
         raise Refused(Reason.BAD_TRADE, "this is not the trade's part on this ledger")

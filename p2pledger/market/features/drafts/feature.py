@@ -25,7 +25,7 @@ _NO_UNITS: Final = NotApplicable("a draft binds nobody until it is executed")
 
 
 def declare_drafts(catalogue: Catalogue) -> Feature:
-    """A draft holds any operation, so its signers come from the catalogue."""
+    """Declare the feature. It needs the catalogue to find the signers of any operation in a draft."""
     return Feature(
         name="drafts",
         rows=(rules.DraftRow, rules.AccountDraft, rules.OpenDrafts),

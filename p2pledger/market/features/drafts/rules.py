@@ -54,7 +54,7 @@ __all__ = [
 ]
 
 MOST_OPEN: Final = 256
-"""Open drafts that one party has posted. There is no limit for who is asked: a stranger could use it up."""
+"""The limit on open drafts that one party has posted. Requested signers have no limit: a stranger could use it up."""
 KEPT_MS: Final = 7 * DAY_MS
 """How long the outcome of a draft is kept after its deadline."""
 _MOST_DAYS: Final = 30
@@ -64,7 +64,7 @@ _MustSign = Callable[[Books, Operation], Iterable[bytes]]
 
 
 class DraftStatus(IntEnum):
-    """The numbers stand in rows."""
+    """A draft's status. The numbers are stored in rows."""
 
     OPEN = 0
     EXECUTED = 1
@@ -81,14 +81,14 @@ class DraftRow(PartRow):
 
     by: bytes
     party: bytes
-    """Whose open drafts it counts among."""
+    """The party whose limit on open drafts this draft counts against."""
     salt: bytes
     operations: tuple[bytes, ...]
     codes: tuple[int, ...]
     expires_ms: int
     asked: tuple[bytes, ...]
     versions: tuple[int, ...]
-    """For each account that is asked, the version of the policy under which it signed; 0: it has not."""
+    """For each requested signer, the version of the policy under which it signed, or 0 if it has not signed."""
     status: DraftStatus = DraftStatus.OPEN
     ended_height: int = 0
     ended_by: bytes = b""
@@ -101,7 +101,7 @@ class DraftRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class AccountDraft(PartRow):
-    """By account and identifier: the draft concerns this account."""
+    """Keyed by account and identifier: the draft concerns this account."""
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 1
@@ -109,7 +109,7 @@ class AccountDraft(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenDrafts(PartRow):
-    """By party: how many of the drafts that it posted are open."""
+    """Keyed by party: how many of the drafts that it posted are open."""
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 2
@@ -118,20 +118,20 @@ class OpenDrafts(PartRow):
 
 
 def drafts_of(books: Books, account: bytes, after: bytes = b"") -> Iterator[tuple[bytes, DraftRow]]:
-    """The drafts that an account has posted or is asked to sign, by identifier."""
+    """Yield the drafts that an account has posted or is asked to sign, by identifier."""
     start = AccountDraft.key(account, after) if after else None
     for key, _ in books.rows(AccountDraft, AccountDraft.prefix(account), start):
         yield key[33:65], _require(books, key[33:65])
 
 
 def signed_by(books: Books, row: DraftRow) -> tuple[bytes, ...]:
-    """The accounts whose signatures count."""
+    """Return the accounts that have signed a draft and have not changed their policy since."""
     pairs = zip(row.asked, row.versions, strict=True)
     return tuple([one for one, version in pairs if version == require_account(books, one).policy.version])
 
 
 def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
-    """The accounts that need not sign the operations behind the ``execute_draft`` at ``index``."""
+    """Return the accounts that need not sign the operations after the ``execute_draft`` at ``index``."""
     row = _require_open(books, draft)
     if index or encoded(operations[1:]) != row.operations:
         raise Refused(Reason.BAD_DRAFT, "execute_draft comes first, then exactly the draft's operations")
@@ -193,7 +193,7 @@ def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
         operations = [decode_operation(data) for data in draft.operations]
     except PeerFault:
         operations = []
-    # One refusal for both: a later program knows operations that this one does not, and has to answer alike.
+    # One refusal for both: a later release knows operations that this one does not, and must answer alike.
     if encoded(operations) != draft.operations or any(one.needed_rules() > place.rules_version for one in operations):
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
     if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
@@ -313,7 +313,7 @@ def _require_part(books: Books, place: BlockContext, identifier: bytes, account:
 
 
 def _end(books: Books, place: BlockContext, identifier: bytes, row: DraftRow) -> None:
-    """The row outlasts its deadline, so the same identifier can never be posted again."""
+    """End a draft. Its row outlasts its deadline, so the same identifier can never be posted again."""
     books.put(DraftRow, DraftRow.key(identifier), replace(row, operations=(), ended_height=place.height))
     _count(books, row.party, -1)
     unschedule(books, row.expires_ms + 1, DueKind.DRAFT_EXPIRY, identifier)
@@ -329,7 +329,7 @@ def _count(books: Books, party: bytes, change: int) -> None:
 
 
 def rules(must_sign: _MustSign) -> Mapping[type[Operation], Rule[Any]]:
-    """The rules of drafts. ``must_sign`` answers for any operation."""
+    """Return the rules of drafts. ``must_sign`` yields the required signers of any operation."""
     return {
         PostDraft: PostDraftRule(must_sign),
         SignDraft: SignDraftRule(),

@@ -27,7 +27,7 @@ _COUNT_FULFILMENTS: Final = b"".join(struct.pack(">II", code == FulfilEscrow.cod
 
 
 def only_claims(state: Readable, signed: SignedTransaction) -> bool:
-    """Return whether each operation fulfils another hash lock, none of which is claimed yet."""
+    """Return whether each operation fulfils a different hash lock, none of which is claimed yet."""
     books, operations = Books(state), signed.transaction.operations
     escrows = {each.escrow for each in operations if isinstance(each, FulfilEscrow)}
     rows = (books.row(EscrowRow, each) for each in escrows)
@@ -63,7 +63,10 @@ def _acts_for_owner(books: Books, sender: bytes, row: EscrowRow) -> bool:
 
 
 def _has_signed(books: Books, account: bytes, signed: SignedTransaction, place: BlockContext) -> bool:
-    """A block may defer a transaction before any check, and an expired or executed one carries no consent."""
+    """Return whether an account has signed a transaction that is still valid.
+
+    A block may defer a transaction before any check, and an expired or executed one carries no consent.
+    """
     valid_until, row = signed.transaction.valid_until, books.account(account)
     is_valid = place.height <= valid_until <= place.height + place.spec.parameters.replay_window
     is_new = books.read(Table.REPLAY, replay_key(valid_until, signed.id)) is None

@@ -35,7 +35,7 @@ def _may_read_escrow(read: Reading, identifier: bytes, row: EscrowRow) -> bool:
 
 
 def declare_escrow(catalogue: Catalogue) -> Feature:
-    """Its invariant looks up the owner of every encumbrance in the catalogue."""
+    """Declare the feature. Its invariant needs the catalogue to find the object behind every encumbrance."""
     return Feature(
         name="escrow",
         rows=(EscrowRow,),

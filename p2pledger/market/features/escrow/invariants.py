@@ -17,9 +17,9 @@ if not TYPE_CHECKING:
 
 
 def check_encumbrances(catalogue: Catalogue, version: Readable) -> list[str]:
-    """What is wrong with what is encumbered, in sentences; an empty list means that nothing is.
+    """Return a sentence for each inconsistent encumbrance.
 
-    Something keeps the units of each encumbrance; and the parts of an escrow are what is set aside for it, account by
+    Each encumbrance must belong to an existing object, and an escrow's parts must equal its escrowed units in each
     account.
     """
     books = Books(version)

@@ -24,7 +24,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def status_of(row: EscrowRow) -> str:
-    """A claim moves no units, but its owner must learn that the secret is revealed."""
+    """Return an escrow's status. "claimed" moves no units, but tells the owner that the secret is revealed."""
     return "claimed" if row.is_claimed and row.status is EscrowStatus.OPEN else row.status.name.lower()
 
 

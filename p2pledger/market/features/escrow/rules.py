@@ -60,11 +60,11 @@ __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
 _RETRY_MS: Final = 3_600_000
 _BACKOFF: Final = 4
-"""A claim waits this fraction of its age for its next attempt. It may stand for ever, yet costs few tasks in all."""
+"""A claim waits its age divided by this for its next attempt. It may stand for ever, yet costs few tasks in all."""
 
 
 class EscrowStatus(IntEnum):
-    """What has become of an escrow. OPEN is followed by one of the others."""
+    """An escrow's status. OPEN is followed by one of the others."""
 
     OPEN = 0
     FULFILLED = 1
@@ -83,10 +83,11 @@ class Part(Formed):
 
 @dataclass(frozen=True, slots=True)
 class EscrowRow(TableRow):
-    """ESCROWS: an escrow as it was opened, and what has become of it. It is kept when it has ended.
+    """ESCROWS: an escrow's terms and status. The row stays after the escrow has ended.
 
-    ``parts`` says whose the units are, (account, amount) by account, and is empty when it has ended. ``expires_ms``
-    moves after an order or a stop, unless it has a hash lock. ``ended_`` is 0 while it is open.
+    ``parts`` lists the owners of the units as (account, amount), sorted by account, and is empty once it has ended.
+    ``expires_ms`` moves after a regulatory order or a stop, unless it has a hash lock. The ``ended_`` fields are 0
+    while it is open.
     """
 
     table: ClassVar[Table] = Table.ESCROWS
@@ -124,7 +125,7 @@ class EscrowRow(TableRow):
 
     @property
     def contents(self) -> dict[tuple[bytes, bytes], int]:
-        """All that it holds, by asset and owner."""
+        """The escrowed amounts, by (asset, owner)."""
         own = {(self.asset, owner): amount for owner, amount in self.parts}
         return own | {(each.asset, each.owner): each.amount for each in self.outturns}
 
@@ -308,7 +309,7 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: EscrowRo
 
 
 def _require_conditions(row: EscrowRow, operation: FulfilEscrow, place: BlockContext) -> None:
-    """Each that is named; ``conditions_unmet`` names the first that is not met."""
+    """Refuse unless all of an escrow's conditions are met. ``conditions_unmet`` names the first that is not."""
     if place.time_ms > row.expires_ms:
         raise Refused(Reason.ESCROW_ENDED, rule="it has expired")
     if row.threshold and len(set(operation.signers) & set(row.signers)) < row.threshold:
@@ -345,8 +346,8 @@ class ReturnEscrowRule:
 def give_back(
     books: Books, place: BlockContext, identifier: bytes, row: EscrowRow, status: EscrowStatus, operation: int
 ) -> None:
-    """Each part to its owner's free units: nobody can refuse that."""
-    # The escrow has ended before its units are free, for an order may take them then.
+    """End an escrow, and return each part to its owner's free units. No guard can refuse this."""
+    # End the escrow before freeing its units, because a regulatory order may take them then.
     books.put(EscrowRow, identifier, row.ended(place, status))
     unschedule(books, _due_ms(row), DueKind.ESCROW_EXPIRY, identifier)
     spot = Spot(Bucket.ESCROWED, identifier)
@@ -355,7 +356,7 @@ def give_back(
 
 
 def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amount: int, asset: bytes = b"") -> None:
-    """Writes that a part of an escrow is another's now. Whoever calls moves the units as well."""
+    """Record that an amount in an escrow belongs to ``target`` instead of ``source``. The caller moves the units."""
     row = books.row(EscrowRow, identifier)
     assert row is not None, "units are escrowed that no escrow knows"
     asset, parts = asset or row.asset, _settled_contents(books, row)

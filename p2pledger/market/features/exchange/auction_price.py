@@ -26,7 +26,7 @@ from p2pledger.primitives.market.trading import AuctionRule, Side
 
 
 def offset(search: Uncrossing) -> Uncrossing:
-    """Offset the two fronts against each other. If neither then ``needs_order``, the search is over."""
+    """Match the current bid against the current ask. If neither side then ``needs_order``, the search is over."""
     bid, ask = search.bid, search.ask
     quantity = min(bid.left, ask.left)
     if quantity and bid.price >= ask.price:
@@ -77,7 +77,7 @@ def indicative(book: OrderBook) -> Indicative:
 
 
 def result_at(book: OrderBook, price: int, volume: int) -> Indicative:
-    """Add the surplus to the price and the volume of a search."""
+    """Return an auction's result from the price and volume of a search, with the surplus at that price."""
     if not price:
         return Indicative(0, 0, 0)
     demand = sum(level.quantity for _, level in takewhile(lambda each: each[0] >= price, book.levels(Side.BUY)))

@@ -23,11 +23,11 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.prices import price_text
 
 UNKNOWN_COUNTERPARTY: Final = b"\xff" * 32
-"""Stands for the other side before it is known. No account has this identifier."""
+"""A placeholder for a counterparty that is not known yet. No account has this identifier."""
 
 
 def require_tradable(books: Books, book: BookRow) -> None:
-    """Refuse if an obstacle concerns every order of the book."""
+    """Refuse if no order of the book can trade, as when an asset is suspended or the venue has lost its role."""
     if instruments.judge(books, book.security).flags & AssetFlag.MATURED:
         raise Refused(Reason.INACTIVE, f"{asset_text(book.security)} has matured")
     instruments.judge(books, book.money)

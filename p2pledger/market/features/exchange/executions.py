@@ -64,7 +64,7 @@ def executions_of(
 
 
 def price_of_fill(book: BookRow, quantity: int, value: int) -> int:
-    """Invert ``BookRow.value_of``. The result is the same after a change of the tick or the lot."""
+    """Return a fill's price: the inverse of ``BookRow.value_of``. A later change of tick or lot does not affect it."""
     return value * book.lot * book.tick // (quantity * book.tick_value)
 
 

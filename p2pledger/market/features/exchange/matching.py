@@ -102,7 +102,7 @@ class OrderBook:
         return next(self.queue(side, after), None)
 
     def levels(self, side: Side) -> Iterator[tuple[int, Depth]]:
-        """Yield the prices of a side, the best first."""
+        """Yield each price of a side with its depth, the best first."""
         rows = self.books.rows(Level, Level.prefix(side_key(self.id, side)))
         return ((price_in(key), Depth(row.lots * self.row.lot, row.count)) for key, row in rows)
 
@@ -135,7 +135,7 @@ class OrderBook:
             schedule(books, order.expires_ms + 1, DueKind.TRADING_ORDER_EXPIRY, identifier)
 
     def finish(self, resting: Resting, status: TradingOrderStatus, reason: Reason = Reason.OK, rule: str = "") -> None:
-        """Take an order out of the book, and return the reserve of its rest."""
+        """Take an order out of the book, and release the reserve for its unfilled quantity."""
         books, (identifier, order) = self.books, resting
         if order.remaining:
             self._release(resting, *self.row.reserve_for(order), CancelTradingOrder.code)

@@ -63,10 +63,11 @@ from p2pledger.primitives.text.rates import NO_RATE
 
 INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256
-"""Of one order in its own transaction, and so of a fill-or-kill order."""
+"""The limit on one order's matches within its own transaction, and so on those of a fill-or-kill order."""
 ORDERED_MATCH_COST: Final = 8
-"""For a reserve under a regulatory order, each check may read ``held.MAX_SPOTS`` rows. Before rules version 6, any
-order over the account counts."""
+"""The cost of a match whose reserve is under a regulatory order: each check may read ``held.MAX_SPOTS`` rows. Before
+rules version 6, any regulatory order over the account counts.
+"""
 MAX_LOCK_MS: Final = DAY_MS
 """A locked call binds only orders that are younger than this, so that no venue can hold a reserve for ever."""
 _ORDERED: Final = int(AccountFlag.ORDERED)
@@ -149,7 +150,10 @@ class EnterTradingOrderRule:
 
 
 def _require_may_sign_for(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
-    """An order reserves free units, and a holder that has committed units allows the venue no others."""
+    """Refuse unless the book's venue may enter this order for the account.
+
+    An order reserves free units, and an account that has committed units to the venue allows it no others.
+    """
     if operation.by != row.venue or not has_authorised(books, row.venue, operation.account):
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
     asset = row.money if operation.side is Side.BUY else row.security
@@ -187,7 +191,7 @@ def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrd
 
 
 def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder:
-    """End the replaced order, and return the new one with its fills, and with its priority if it has earned that."""
+    """End the replaced order. Return the new one with the old one's fills, and with its priority if it keeps that."""
     before = old.order
     if (before.book, before.account, before.side) != (order.book, order.account, order.side):
         raise Refused(Reason.BAD_TRADING_ORDER, "a replacement keeps the book, the account and the side")

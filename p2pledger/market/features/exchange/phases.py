@@ -37,11 +37,12 @@ from p2pledger.primitives.market.trading import BookPhase
 from p2pledger.primitives.text.dates import DAY_MS
 
 DELISTED_MS: Final = 31 * DAY_MS
-"""A delisted book outlasts the rows of its finished orders, and every posted draft. An order names only the book, whose
-identifier could otherwise stand for another security by the time that the draft executes."""
+"""How long a delisted book is kept. It must outlast the rows of its finished orders, and every posted draft. An order
+names only the book, whose identifier could otherwise stand for another security by the time that the draft executes.
+"""
 _PAGE: Final = 16
 _CLOSE_SEARCH_DAYS: Final = 8
-"""A book that trades around the clock closes only for a day without business, such as a weekend."""
+"""The days searched for the next close. A 24-hour book closes only for a day without business, such as a weekend."""
 _CLOSED_PHASES: Final = (BookPhase.CLOSED, BookPhase.DELISTED)
 _TRADING_PHASES: Final = (BookPhase.CONTINUOUS, BookPhase.BATCH)
 
@@ -161,7 +162,7 @@ def _note_close(book: OrderBook) -> None:
 
 
 def _note_missing_close(book: OrderBook) -> None:
-    """Find the close of a row of rules version 5, once that may have passed. The core declines in the same cases."""
+    """Set ``closes_ms`` in a version 5 row, once the close may have passed. The core leaves these to Python."""
     row, place = book.row, book.place
     if row.closes_ms or not place.has(Gate.DAY_ORDERS_END_WITH_DAY):
         return
@@ -173,7 +174,7 @@ def _note_missing_close(book: OrderBook) -> None:
 
 
 def _apply(book: OrderBook, day: int, entry: int, *, is_missed: bool = False) -> None:
-    """``is_missed``: the session of this entry has ended by now."""
+    """Apply one timetable entry, and schedule the next. ``is_missed``: the entry's session has already ended."""
     row = book.row
     is_business_day = require_calendar(book.books, row.calendar).is_business_day(day)
     phase = row.timetable[entry].phase if is_business_day else BookPhase.CLOSED

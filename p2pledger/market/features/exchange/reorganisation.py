@@ -37,7 +37,7 @@ def _cancel_orders(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _scale_prices(books: Books, place: BlockContext, change: Change, key: bytes, row: BookRow) -> None:
-    """The tick and the lot stay. Prices are rounded half up to a tick, and never to nothing."""
+    """Scale a book's prices after a split, rounded half up to a tick and never to zero. The tick and the lot stay."""
     if row.security != change.asset or not change.is_rescaling:
         return
 
@@ -53,7 +53,7 @@ def _scale_prices(books: Books, place: BlockContext, change: Change, key: bytes,
 
 
 def _void_draft(books: Books, place: BlockContext, change: Change, key: bytes, row: DraftRow) -> None:
-    """An order names only its book."""
+    """Void a draft that enters an order in the reorganised security. The order names only its book, not the asset."""
     for data, code in zip(row.operations, row.codes, strict=False):
         if code == EnterTradingOrder.code and isinstance(order := decode_operation(data), EnterTradingOrder):
             book = books.row(BookRow, BookRow.key(order.book))

@@ -29,7 +29,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Formed, since
 
 AUCTION_GRACE_MS: Final = 3_600_000
-"""For so long after the close, a delayed closing auction and work that has begun may still trade."""
+"""How long after the close a delayed closing auction, and work that has begun, may still trade."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class TradingOrder(Formed):
 
 @dataclass(frozen=True, slots=True)
 class FinishedOrder(PartRow):
-    """Under the UTC day of its end and its identifier. It stays for that day and the next.
+    """An order that has ended, by the UTC day of its end and its identifier. It stays for that day and the next.
 
     ``reason`` and ``rule`` say why the ledger cancelled it. The kind is the lowest, so old days are one range of keys.
     """
@@ -80,7 +80,9 @@ class FinishedOrder(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenOrder(PartRow):
-    """Under its identifier. The encumbrance of that identifier holds exactly what its rest needs at its limit."""
+    """An open order, by identifier. The encumbrance with that identifier reserves exactly its unfilled part at its
+    limit.
+    """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 1
@@ -90,7 +92,7 @@ class OpenOrder(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Queued(PartRow):
-    """Under a book, a side, the rank of a price and a sequence number: key order is priority."""
+    """An order's place in the queue, by book, side, price rank and sequence number. Key order is priority order."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 2
@@ -100,7 +102,7 @@ class Queued(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Level(PartRow):
-    """Under a book, a side and the rank of a price: the open lots there, and the number of its orders."""
+    """Keyed by a book, a side and the rank of a price: the open lots there, and the number of its orders."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 3
@@ -111,7 +113,7 @@ class Level(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BookRow(PartRow):
-    """Under its identifier: the fields of ``SetBook``, and the phase.
+    """An order book, by identifier: the fields of ``SetBook``, and the phase.
 
     ``tick_value`` is the money for one lot at one tick. Prices lie from ``lowest`` to ``highest``. ``must_close``: the
     book has closed, and the sweep of its orders has not begun. The timetable's next entry is number ``next_entry`` of
@@ -159,7 +161,7 @@ class BookRow(PartRow):
         return (quantity // self.lot) * (price // self.tick) * self.tick_value
 
     def reserve_for(self, order: TradingOrder) -> tuple[bytes, int]:
-        """Return the asset and the amount that the rest of an order needs."""
+        """Return the asset and amount to reserve for an order's unfilled quantity."""
         if order.side is Side.SELL:
             return self.security, order.remaining
         return self.money, self.value_of(order.remaining, order.price)
@@ -167,7 +169,7 @@ class BookRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ticker(PartRow):
-    """Under a book: the last sequence number, the open lots of each side, and the trades since it last opened.
+    """Keyed by a book: the last sequence number, the open lots of each side, and the trades since it last opened.
 
     Each open lot reserves at least one smallest unit of an asset, so a sum of lots fits 64 bits; the units of all bids
     need not. ``volume`` and ``turnover`` stop at 2^64 - 1.
@@ -217,7 +219,7 @@ class Front(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Uncrossing(PartRow):
-    """Under a book: unfinished work, during which its orders and cancellations wait.
+    """A book's unfinished auction, matching or close. While it exists, the book's orders and cancellations wait.
 
     ``round`` counts the price searches from 1. The auction price lies from ``low`` to ``high``; while it fills, both
     are that price. ``newcomers``: the buyers read so far that would be new holders under a limit on their number.
@@ -238,7 +240,7 @@ class Uncrossing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Interest(PartRow):
-    """Under a book and a party: its best prices (0: none) and the quantity of its bids that a price search has read.
+    """Keyed by a book and a party: its best prices (0: none) and the quantity of its bids that a price search has read.
 
     That quantity stops at 2^64 - 1.
     """
@@ -254,7 +256,7 @@ class Interest(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Immediate(PartRow):
-    """Under a book and an immediate-or-cancel order: it ends with the book's next uncrossing."""
+    """Marks an immediate-or-cancel order that ends with its book's next uncrossing, by book and order."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 8
@@ -262,7 +264,7 @@ class Immediate(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Trader(PartRow):
-    """Under a venue and a party that it has admitted."""
+    """Marks a party that a venue has admitted, by venue and party."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 9
@@ -270,7 +272,7 @@ class Trader(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BookOfSecurity(PartRow):
-    """Under a security, a venue and a book that is not delisted."""
+    """The index of books that are not delisted, by security and venue."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 10
@@ -278,7 +280,7 @@ class BookOfSecurity(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BookOfSymbol(PartRow):
-    """Under a symbol (``symbol_key``) and a book."""
+    """The index of books by symbol (``symbol_key``)."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 11
@@ -286,7 +288,7 @@ class BookOfSymbol(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BookOfVenue(PartRow):
-    """Under a venue and a book."""
+    """The index of books by venue."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 12
@@ -312,7 +314,7 @@ def price_in(key: bytes) -> int:
 
 
 def position_of(order: TradingOrder) -> bytes:
-    """Return the 16 bytes that order the queue of a side."""
+    """Return an order's 16-byte sort key in the queue of its side: price rank, then sequence number."""
     return rank_of(order.side, order.price) + order.sequence.to_bytes(8, "big")
 
 

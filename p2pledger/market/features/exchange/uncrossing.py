@@ -52,7 +52,9 @@ from p2pledger.primitives.reasons import Reason
 PAGE_STEPS: Final = 32
 RETRY_MS: Final = 1_000
 MAX_ROUNDS: Final = 4
-"""Each round reads the crossing orders again, so orders that vanish one by one could make an auction quadratic."""
+"""The limit on an auction's price searches. Each reads the crossing orders again, so without a limit, orders that
+vanish one by one could make an auction quadratic.
+"""
 
 
 def work_of(book: OrderBook) -> Uncrossing | None:
@@ -60,7 +62,7 @@ def work_of(book: OrderBook) -> Uncrossing | None:
 
 
 def require_idle(book: OrderBook) -> None:
-    """Defer a transaction until the book's work is done. One that began the work itself would wait for ever."""
+    """Defer a transaction until the book's work is done. Refuse one that began that work: it would never end."""
     if work_of(book) is None:
         return
     begun = {key for table, key in book.books.written() if table is Uncrossing.table and key[0] == Uncrossing.kind}
@@ -71,7 +73,7 @@ def require_idle(book: OrderBook) -> None:
 
 
 def begin(book: OrderBook, stage: Stage | None) -> None:
-    """Begin a stage in the next block. Work that is under way finds out what follows when it ends."""
+    """Schedule a stage for the next block. If work is under way, do nothing: it picks its next stage when it ends."""
     if stage is not None and work_of(book) is None:
         book.books.put(Uncrossing, Uncrossing.key(book.id), Uncrossing(stage))
         schedule(book.books, book.place.time_ms, DueKind.UNCROSS_BOOK, book.id)

@@ -32,7 +32,7 @@ from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, HaltBook
 from p2pledger.primitives.reasons import Reason
 
 MAX_BOOKS_OF_A_SECURITY: Final = 16
-"""At one venue."""
+"""The limit on books for one security at one venue."""
 
 
 def is_venue_of(books: Books, row: BookRow, account: bytes) -> bool:

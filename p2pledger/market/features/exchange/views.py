@@ -65,9 +65,9 @@ from p2pledger.primitives.text.rates import NO_RATE, rate_text
 ACCOUNTS: Final = ListOf("accounts", Account("account"), 0, MAX_ACCOUNTS)
 BOOKS_PAGE: Final = 250
 MAX_SCREENED: Final = 2_000
-"""The pricing steps of one indicative price. Anybody may ask for it, and a step costs far more than a row."""
+"""The limit on pricing steps for one indicative price. Anybody may ask for it, and a step costs far more than a row."""
 MAX_SCREENED_ROWS: Final = 100_000
-"""A step reads hundreds of rows if the order's account is under a partial freeze."""
+"""The limit on rows read for one indicative price. A step reads hundreds for an account under a partial freeze."""
 
 
 def book_list(read: Reading, fields: Fields) -> BookList:
@@ -200,7 +200,7 @@ def _named_book(read: Reading, identifier: bytes) -> OrderBook:
 
 
 def _page(read: Reading, orders: Iterable[tuple[bytes, bytes, TradingOrder]]) -> TradingOrders:
-    """``orders``: each with its cursor and its identifier."""
+    """Return a page of orders, from (cursor, identifier, order) triples."""
     page = list(islice(orders, PAGE + 1))
     lines = tuple(order_line(read, identifier, order) for _, identifier, order in page[:PAGE])
     return TradingOrders(lines, page[PAGE - 1][0] if len(page) > PAGE else b"")
@@ -280,7 +280,7 @@ def indicative_of(read: Reading, book: OrderBook) -> IndicativeLine | None:
 
 
 def _screened(read: Reading, identifier: bytes) -> auction_price.Indicative | None:
-    """Run the auction's own pricing steps on books that are then dropped. Return None if they reach no price."""
+    """Run the auction's pricing steps on a scratch copy of the state. Return None if they reach no price."""
     state = Budgeted(read.version, "book", MAX_ROWS)
     book = OrderBook(Books(state), read.place, identifier)
     book.store(replace(book.row, is_halted=False))

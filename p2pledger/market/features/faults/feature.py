@@ -17,7 +17,7 @@ from p2pledger.primitives.schema.fields import Account, Blob
 
 
 def check_parked(state: Readable) -> Iterator[str]:
-    """No task is both parked and queued, and the index lists exactly the parties of the parked tasks."""
+    """Check that no task is both parked and queued, and that the index lists exactly the parties of parked tasks."""
     books, listed = Books(state), set[bytes]()
     for key, row in books.rows(Parked):
         task = key[1 : 1 + TASK_BYTES]
@@ -32,7 +32,7 @@ _UNCHANGED: Final = NotApplicable("the object of a parked task is unchanged, and
 
 
 def declare_faults(catalogue: Catalogue) -> Feature:
-    """Any task can be parked, and its own feature in the catalogue names its parties."""
+    """Declare the feature. It needs the catalogue, because each task's own feature names its parties."""
     return Feature(
         name="faults",
         rows=(Parked, ParkedFor, Backlog),

@@ -50,7 +50,7 @@ def parties_of(catalogue: Catalogue, books: Books, item: DueItem) -> tuple[bytes
 
 
 def _identifiers_in(value: object) -> Iterator[bytes]:
-    """Lists are skipped: they name outsiders, such as the publishers of a price."""
+    """Yield the byte strings in a row's fields. Lists are skipped: they name outsiders, such as price publishers."""
     if isinstance(value, bytes):
         yield value
     elif is_dataclass(value):

@@ -53,7 +53,7 @@ _MOST_BYLAWS: Final = 64
 
 
 def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list[Change]:
-    """Decode changes. One that needs later rules is refused as malformed, as a program that predates it would."""
+    """Decode changes. One that needs later rules is refused as malformed, as an older release would refuse it."""
     with suppress(PeerFault):
         found = [to.decode_change(data) for data in changes]
         if all(change.needed_rules() <= rules_version for change in found):
@@ -62,7 +62,11 @@ def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list
 
 
 def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -> set[Question]:
-    """The questions that these changes touch. No lenient rule for members may hand out an office or a seat's vote."""
+    """Return the questions, or subjects of voting rules, that these changes touch.
+
+    Granting an office also counts as a question of governance, and granting a seat's vote as one of validators, so that
+    no lenient rule for members allows either.
+    """
     asked = {question for change in changes for question in change.asks}
     epoch = place.spec.epoch_of(place.height)
     seated = {
@@ -106,7 +110,7 @@ def _sets_voted_powers(change: Change) -> bool:
 
 
 def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -> None:
-    """Refused where ``make_changes`` would be. Nothing is written."""
+    """Dry-run ``make_changes``: raise its refusal, if any, and write nothing."""
     mark = books.mark()
     try:
         with suppress(members.SearchUnfinished):  # Enactment will finish the search.
@@ -118,7 +122,10 @@ def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) ->
 def make_changes(
     books: Books, place: BlockContext, changes: Sequence[Change], *, is_trial: bool = False, searched_to: bytes = b""
 ) -> int:
-    """Return the height from which all are in force. On ``Refused`` or ``SearchUnfinished`` the caller rolls back."""
+    """Apply the changes, and return the height from which all are in force.
+
+    On ``Refused`` or ``SearchUnfinished`` the caller rolls back.
+    """
     if place.has(Gate.PAGED_ENACTMENT):
         flagged = [change.member for change in changes if isinstance(change, to.ExpelMember | to.ReinstateMember)]
         members.require_few_accounts(books, flagged)
@@ -155,7 +162,7 @@ def make_changes(
 
 
 def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> None:
-    """The changes that are in force at once, each by itself."""
+    """Apply one change of a kind that takes effect at once, independently of the others."""
     match change:
         case to.AdmitMember():
             require_unlike_founders(books, place, change.name, account_named(change.name))

@@ -29,7 +29,10 @@ class Verdict:
 
 
 def preferences_of(ballots: Iterable[tuple[Sequence[int], int]], options: int) -> Preferences:
-    """From (ranking, weight) over no change and so many options. Those that a ranking leaves out share its end."""
+    """Return the pairwise preferences from (ranking, weight) ballots.
+
+    The options are 0, for no change, to ``options``. Those that a ranking omits tie for its last place.
+    """
     counts = [[0] * (options + 1) for _ in range(options + 1)]
     for ranking, weight in ballots:
         worse = set(range(options + 1))
@@ -41,7 +44,7 @@ def preferences_of(ballots: Iterable[tuple[Sequence[int], int]], options: int) -
 
 
 def schulze_winners(prefer: Preferences) -> list[int]:
-    """Ascending; there is always one."""
+    """Return the winning options in ascending order. There is always at least one."""
     options = range(len(prefer))
     path = [[prefer[a][b] if prefer[a][b] > prefer[b][a] else 0 for b in options] for a in options]
     for via, a, b in permutations(options, 3):
@@ -50,7 +53,7 @@ def schulze_winners(prefer: Preferences) -> list[int]:
 
 
 def condorcet_cycle(prefer: Preferences) -> tuple[int, ...]:
-    """The first of the shortest circles in which each option beats the next; empty if there is none."""
+    """Return the first shortest cycle in which each option beats the next; empty if there is none."""
     options = range(len(prefer))
     paths: list[tuple[int, ...]] = [(start,) for start in options]
     for path in paths:  # breadth first: it grows while it is read
@@ -64,7 +67,7 @@ def condorcet_cycle(prefer: Preferences) -> tuple[int, ...]:
 
 
 def verdict_of(rules: Sequence[SetVotingRule], voters: Sequence[VoterLine], options: int, *, is_over: bool) -> Verdict:
-    """Open as long as missing votes could change the outcome; never once the deadline ``is_over``.
+    """Return a proposal's verdict. It is open while missing votes could change the outcome, unless ``is_over``.
 
     Every rule must accept. They agree on the option: several options are ranked, and always by seats.
     """

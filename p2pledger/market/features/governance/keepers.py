@@ -27,7 +27,7 @@ from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
 
 MAX_REGISTERS: Final = 1_024
-"""As in a genesis."""
+"""The limit on registers, the same as in a genesis."""
 MAX_SUCCESSIONS: Final = 1_024
 
 

@@ -26,7 +26,7 @@ from p2pledger.primitives.market.lookalikes import name_is_clean
 from p2pledger.primitives.reasons import Reason
 
 MAX_LINKS: Final = 64
-"""Closed ones included."""
+"""The limit on links to other ledgers, including closed ones."""
 
 
 def _require(holds: bool, otherwise: str) -> None:
@@ -80,7 +80,7 @@ def unlink_ledger(books: Books, change: UnlinkLedger) -> None:
 
 
 def force_votes(books: Books, place: BlockContext, change: ForceVotes) -> None:
-    """Scheduled tasks move the units, so that a vote's work stays small."""
+    """Record a vote on behalf of a closed link's ledger. Scheduled tasks move the units, to keep this cheap."""
     _require(require_link(books, change.ledger).status is LinkStatus.CLOSED, "the link must be closed first")
     _require(bool(change.vote), "the vote is earmarked or refused")
     for trade in change.trades:

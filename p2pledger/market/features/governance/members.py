@@ -48,7 +48,7 @@ __all__ = [
 
 PARTY_PAGE: Final = 512
 _MOST_ADMITTED: Final = 1_024
-"""Members that votes have admitted, and as many readers: a handshake may have to look at all of them."""
+"""The limit on members admitted by vote, and separately on readers. A handshake may have to read all of them."""
 
 
 def role_names(roles: Sequence[RoleNumber]) -> tuple[str, ...]:
@@ -65,7 +65,7 @@ def require_member(books: Books, member: bytes) -> Party:
 
 
 def admit_member(books: Books, change: AdmitMember, height: int, rules_version: int = FIRST_RULES) -> None:
-    """Its account is that of its name, as for the members of the genesis."""
+    """Admit a member. Its account derives from its name, as for the members of the genesis."""
     account = account_named(change.name)
     _require_clean(change.name)
     if books.account(account) is not None:
@@ -104,7 +104,7 @@ def set_expelled(books: Books, member: bytes, *, on: bool, is_trial: bool) -> No
 
 
 def require_regulator(books: Books) -> None:
-    """``locks_out`` unless some party is a regulator."""
+    """Refuse with ``locks_out`` unless some party is a regulator."""
     if not any(Role.REGULATOR in party.roles for _, party in books.rows(Party)):
         raise Refused(Reason.LOCKS_OUT, "no regulator would be left")
 
@@ -117,7 +117,10 @@ class SearchUnfinished(Exception):
 
 
 def find_regulator(books: Books, after: bytes) -> None:
-    """As ``require_regulator``, for one page of the parties; ``SearchUnfinished`` if that does not decide it."""
+    """Search one page of parties for a regulator.
+
+    Raise ``SearchUnfinished`` if it has none and more pages follow, or refuse with ``locks_out`` after the last.
+    """
     page = list(islice(books.rows(Party, after=after or None), PARTY_PAGE))
     if any(Role.REGULATOR in roles_in_force(books, party) for _, party in page):
         return
@@ -127,14 +130,14 @@ def find_regulator(books: Books, after: bytes) -> None:
 
 
 def require_few_accounts(books: Books, members: Sequence[bytes]) -> None:
-    """``bad_proposal`` if one block cannot flag all accounts of these members. Any two members fit."""
+    """Refuse with ``bad_proposal`` if one block cannot flag all accounts of these members. Any two members fit."""
     accounts = (account for member in members for account in accounts_of(books, member))
     if next(islice(accounts, 2 * MOST_ACCOUNTS, None), None) is not None:
         raise Refused(Reason.BAD_PROPOSAL, f"its members have over {2 * MOST_ACCOUNTS} accounts: split it")
 
 
 def admit_reader(books: Books, change: AdmitReader) -> None:
-    """A reader of the same name gets the new key."""
+    """Admit a reader. If one of this name exists, its key is replaced."""
     _require_clean(change.name)
     require_unexpelled(books, [account_named(change.name)])
     _drop_readers(books, change.name)

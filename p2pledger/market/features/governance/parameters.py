@@ -13,7 +13,7 @@ from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.primitives.reasons import Reason
 
 _OPERATIONS_AFFORDED: Final = 100
-"""For so many operations voters must be able to pay a higher fee: they may want to take it back."""
+"""The number of operations that voters must be able to afford at a higher fee, so that they can vote it back down."""
 
 
 def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
@@ -31,7 +31,7 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
 
 
 def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
-    """Whether more than two thirds of the voters have the native money, by seats and by stake."""
+    """Return whether over two thirds of the voters, by seats and by stake, can afford this fee."""
     voters = voters_of(books, place)
     poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
     by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)

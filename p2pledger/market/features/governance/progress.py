@@ -46,7 +46,7 @@ from p2pledger.primitives.responses.governance import ProposalStatus
 __all__ = ["advance_proposals", "count_votes", "require_powers", "wake"]
 
 _MOST_STEPS: Final = 8
-"""Timers of each kind that one block serves. The others follow in the next."""
+"""The limit on timers of each kind that one block serves. The others follow in the next block."""
 _COSTLY: Final = (
     to.AdmitMember,
     to.SetRoles,
@@ -69,7 +69,7 @@ def wake(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def advance_proposals(books: Books, place: BlockContext) -> None:
-    """At the start of a block: ends the votes whose deadline has come, and enacts what has waited long enough."""
+    """At the start of a block, decide the proposals whose deadline has come, and enact those past their time lock."""
     if books.is_empty(Table.GOVERNANCE, _BY_HEIGHT) and books.is_empty(Table.GOVERNANCE, _BY_TIME):
         return
     for timer in reached_timers(books, place):
@@ -172,7 +172,7 @@ def count_votes(books: Books, place: BlockContext, row: ProposalRow) -> None:
 
 
 def require_powers(books: Books, place: BlockContext, by: bytes, questions: set[Question]) -> None:
-    """``beyond_powers`` unless the designated operator is asking, and may decide all of these."""
+    """Refuse with ``beyond_powers`` unless ``by`` is the designated operator, and may decide all these questions."""
     operator = operator_at(books, place.time_ms)
     if operator is None or operator.member != by:
         raise Refused(Reason.BEYOND_POWERS, "not the designated operator, or its term has ended")
@@ -181,7 +181,10 @@ def require_powers(books: Books, place: BlockContext, by: bytes, questions: set[
 
 
 def _require_same_holders(books: Books, changes: list[Change], made_height: int) -> None:
-    """A seat's vote goes to the member of its name, who must be the one that the voters could see."""
+    """Refuse to seat a validator if a member of that name was admitted after the proposal.
+
+    A seat's vote goes to the member of its name, who must be the one that the voters could see.
+    """
     for name in [change.name for change in changes if isinstance(change, SeatValidator)]:
         member = books.row(MemberRow, MemberRow.key(account_named(name)))
         if member is not None and member.height > made_height:
@@ -194,7 +197,7 @@ def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
     assert stored is not None, "a proposal has its options"
     changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.mark()
     try:
-        # What a change touches depends on the state, which has moved on.
+        # The questions that a change touches depend on the state, which may have changed since the proposal.
         questions = questions_of(books, place, changes)
         if row.line.is_decree:
             require_powers(books, place, row.proposer, questions)

@@ -16,7 +16,7 @@ def _finished_ms(books: Books, key: bytes, row: ProposalRow) -> int | None:
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: ProposalRow) -> int:
-    """The counter of proposals stays, so no number is given twice."""
+    """Delete a finished proposal. The counter of proposals stays, so no number is used twice."""
     books.put(ProposalRow, key, None)
     books.put(OptionsRow, OptionsRow.key(eight(row.line.number)), None)
     books.put(NumberRow, NumberRow.key(row.line.id), None)

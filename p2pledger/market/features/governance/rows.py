@@ -41,7 +41,7 @@ class _Row(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class VotingRuleRow(_Row):
-    """By question."""
+    """The voting rule for one question."""
 
     kind: ClassVar[int] = 4
     rule: SetVotingRule
@@ -49,7 +49,7 @@ class VotingRuleRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class OperatorRow(_Row):
-    """There is one at most."""
+    """The designated operator. There is at most one such row."""
 
     kind: ClassVar[int] = 5
     terms: DesignateOperator
@@ -57,7 +57,7 @@ class OperatorRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class BylawRow(_Row):
-    """By name."""
+    """A bylaw, by name."""
 
     kind: ClassVar[int] = 6
     name: str
@@ -66,7 +66,7 @@ class BylawRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class ProposalRow(_Row):
-    """By number: a proposal or a decree, with the rules and the voters of the block in which it was made."""
+    """Keyed by number: a proposal or a decree, with the rules and the voters of the block in which it was made."""
 
     kind: ClassVar[int] = 7
     line: ProposalLine
@@ -81,7 +81,7 @@ class ProposalRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class OptionsRow(_Row):
-    """By number. They stand apart, so that a vote does not write them again."""
+    """A proposal's options, by number. They have their own row, so that a vote does not rewrite them."""
 
     kind: ClassVar[int] = 8
     options: tuple[Option, ...]
@@ -89,7 +89,7 @@ class OptionsRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class NumberRow(_Row):
-    """By identifier: the number of a proposal. Under zeros: the number of the newest."""
+    """A proposal's number, by identifier. The all-zero key holds the number of the newest proposal."""
 
     kind: ClassVar[int] = 9
     number: int
@@ -97,38 +97,38 @@ class NumberRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class PendingRow(_Row):
-    """By proposer and number: what is open or accepted."""
+    """The index of open and accepted proposals, by proposer and number."""
 
     kind: ClassVar[int] = 10
 
 
 @dataclass(frozen=True, slots=True)
 class TimerRow(_Row):
-    """By time and number: a deadline, or the end of a time lock."""
+    """Keyed by time and number: a deadline, or the end of a time lock."""
 
     kind: ClassVar[int] = 11
 
 
 @dataclass(frozen=True, slots=True)
 class HeightRow(_Row):
-    """By height and number: a proposal that only waits for its height."""
+    """Keyed by height and number: a proposal that only waits for its height."""
 
     kind: ClassVar[int] = 12
 
 
 def eight(number: int) -> bytes:
-    """A number as a part of a key."""
+    """Encode a number as 8 big-endian bytes, for use in a key."""
     return number.to_bytes(8, "big")
 
 
 def voting_rule(books: Books, question: Question) -> SetVotingRule:
-    """Until a vote sets another, two thirds of all seats decide. So a genesis needs to say nothing about it."""
+    """Return the voting rule for a question. The default, which needs no genesis entry, is two thirds of all seats."""
     row = books.row(VotingRuleRow, VotingRuleRow.key(bytes((question,))))
     return SetVotingRule(question, Method.THRESHOLD) if row is None else row.rule
 
 
 def operator_at(books: Books, time_ms: int) -> DesignateOperator | None:
-    """The designated operator, unless its powers have expired."""
+    """Return the designated operator, unless its powers have expired."""
     row = books.row(OperatorRow, OperatorRow.key())
     return row.terms if row is not None and time_ms <= row.terms.until_ms else None
 
@@ -143,7 +143,7 @@ def proposal_of(books: Books, identifier: bytes) -> ProposalRow | None:
 
 
 def counted_voters(books: Books, row: ProposalRow) -> tuple[VoterLine, ...]:
-    """A member that is expelled while a proposal is open counts no more, even if it has voted."""
+    """Return a proposal's voters. A member that is expelled while it is open is left out, even if it has voted."""
     if row.line.status is not ProposalStatus.OPEN:
         return row.voters
     return tuple([voter for voter in row.voters if not is_expelled(books, voter.account)])

@@ -89,7 +89,7 @@ def _voting(read: Reading) -> Iterator[RuleLine]:
 
 
 def _members(read: Reading) -> Iterator[RuleLine]:
-    """Mere investors are left out: there may be millions."""
+    """Yield the members and readers. Parties that are only investors are left out, since there may be millions."""
     parties = [(row.name, key, row) for key, row in read.books.rows(Party) if row.roles != (Role.INVESTOR,)]
     parties.sort(key=lambda party: party[:2])
     for name, account, row in parties:

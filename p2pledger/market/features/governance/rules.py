@@ -34,7 +34,7 @@ from p2pledger.primitives.text.dates import time_text
 __all__ = ["RULES"]
 
 _MOST_PENDING: Final = 8
-"""Of one proposer. There is no common limit, which one member could use up."""
+"""The limit on one proposer's pending proposals. There is no shared limit, which one member could use up."""
 
 
 def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
@@ -48,7 +48,7 @@ def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
 def entered(
     books: Books, place: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
 ) -> ProposalLine:
-    """Gives it the next number and keeps its options."""
+    """Give a new proposal the next number, store its options, and return its line."""
     newest = books.row(NumberRow, NumberRow.key())
     number = 1 if newest is None else newest.number + 1
     for key in (NumberRow.key(), NumberRow.key(identifier)):

@@ -23,17 +23,17 @@ __all__ = ["Seats", "voter_of", "voters_of"]
 
 _MOST_SEATS: Final = 1_024
 _FEWEST_TOLERANT: Final = 4
-"""Fewer validators tolerate no fault, and could never grow if the chain had to go on without a new one."""
+"""The fewest validators that tolerate a fault. A smaller set may add one validator even if it then needs that one."""
 
 
 def voter_of(books: Books, seat: Validator) -> bytes:
-    """The account that casts a seat's vote: the member of its name, else that of its key."""
+    """Return the account that casts a seat's vote: the member of its name, else the account of its key."""
     member = account_named(seat.name)
     return member if party_named(books, member) is not None else account_of_key(seat.key)
 
 
 def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
-    """Those of this block, by name."""
+    """Return the voters at this block, sorted by name."""
     voters: dict[bytes, VoterLine] = {}
     for seat in books.validators_in_force(place.spec.epoch_of(place.height)).members:
         account = voter_of(books, seat)
@@ -70,7 +70,7 @@ class Seats:
         self._seats = [seat for seat in self._seats if seat.name != name]
 
     def vacate(self) -> None:
-        """Ends the seats of those who are expelled, where the engine lets seats change."""
+        """Remove the seats of expelled members, if the engine allows seats to change."""
         if self._place.spec.engine == "simplex":
             self._seats = self._voting(self._seats)
 

@@ -14,7 +14,7 @@ _DERIVED: Final = NotApplicable("an index only repeats the rows of other feature
 
 
 def declare_indexes(catalogue: Catalogue) -> Feature:
-    """Its invariant checks the indexes of every feature in the catalogue."""
+    """Declare the feature. Its invariant needs the catalogue to check the indexes of every feature."""
     return Feature(
         name="indexes",
         rows=(IndexPage, IndexCount, IndexProgress, IndexRequest),

@@ -103,7 +103,7 @@ class DescribeRule:
 
 
 def _require_sound(operation: Describe, name: str) -> None:
-    """``bad_description``, naming the field, where one is not in order."""
+    """Refuse with ``bad_description``, naming the field, if a field of the description is invalid."""
     for field, is_sound in (
         ("CFI (ISO 10962)", cfi_is_valid(operation.cfi)),
         ("MIC (ISO 10383)", not operation.mic or mic_is_valid(operation.mic)),

@@ -33,7 +33,7 @@ _DAY_MS: Final = 86_400_000
 
 @dataclass(frozen=True, slots=True)
 class Statement(TableRow):
-    """STATEMENTS: what the register outside held at the end of a day, and what the ledger held when it was told."""
+    """STATEMENTS: the external register's total at the end of a day, and the ledger's total when that was reported."""
 
     table: ClassVar[Table] = Table.STATEMENTS
 
@@ -45,17 +45,17 @@ class Statement(TableRow):
 
     @property
     def difference(self) -> int:
-        """What the ledger shows above (or below) the register outside."""
+        """The ledger's total less the external register's."""
         return self.held - self.total
 
 
 def statement_key(asset: bytes, day: int) -> bytes:
-    """The statements about one mirror are neighbours, by day."""
+    """Return a statement's key. The statements of one mirror sort together, by day."""
     return asset + day.to_bytes(4, "big")
 
 
 def statements_of(version: Readable, asset: bytes = b"") -> Iterator[tuple[bytes, int, Statement]]:
-    """(asset, day, statement) of one mirror or of all, in order."""
+    """Yield (asset, day, statement) for one mirror or for all, in key order."""
     for key, row in rows(version, Table.STATEMENTS, asset):
         yield key[:16], int.from_bytes(key[16:], "big"), Statement.decode(row)
 

@@ -12,7 +12,7 @@ from p2pledger.market.feature import Retention
 from p2pledger.market.features.instruments.mirrors import Statement
 
 _MAX_BREAK: Final = 1_024
-"""The statements of a break retire together, so a longer break stays."""
+"""The longest break, in statements, that can retire. Its statements retire together, so a longer break stays."""
 
 
 def _oldest(books: Books, asset: bytes) -> tuple[list[bytes], int | None]:

@@ -41,7 +41,7 @@ def _listed(read: Reading, fields: Fields) -> list[BreakLine]:
 
 
 def breaks_of(read: Reading, asset: bytes = b"") -> Iterator[BreakLine]:
-    """For each mirror, each run of statements in which they did not agree, as its last one tells it."""
+    """Yield each mirror's breaks: runs of statements that disagree with the ledger, with the last one's figures."""
     present: tuple[bytes, int, int, Statement] | None = None
     for mirror, day, row in statements_of(read.version, asset):
         if present is not None and (mirror != present[0] or not row.difference):
@@ -59,7 +59,7 @@ def _line(read: Reading, asset: bytes, since_day: int, day: int, row: Statement,
 
 
 def break_text(line: BreakLine) -> str:
-    """Such as ``the ledger holds 1,000 DE0005140008@CCDC, the register outside 990, since 2026-03-02``."""
+    """Describe a break: ``the ledger holds 1,000 DE0005140008@CCDC, the register outside 990, since 2026-03-02``."""
     held, stated = amount_text(line.held, line.decimals), amount_text(line.stated, line.decimals)
     since = day_text(line.since_day)
     return f"the ledger holds {held} {asset_text(line.asset)}, the register outside {stated}, since {since}"

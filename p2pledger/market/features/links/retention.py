@@ -1,4 +1,4 @@
-"""A crossing is finished at once. Its amount stays in a sum, so that the registers can still be checked."""
+"""A crossing is finished at once. When it retires, its amount is added to a sum, so registers can still be checked."""
 
 from __future__ import annotations
 

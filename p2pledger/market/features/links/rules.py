@@ -66,8 +66,8 @@ __all__ = [
 class Link(TableRow):
     """LINKS: the terms between two registers for one instrument in one direction.
 
-    ``crossed``: how many units ever crossed by it, also under earlier terms. ``until_ms``: the last moment; 0 is
-    without end. A link that was ended is kept, for what stands in the other register by it.
+    ``crossed`` counts all units that have ever crossed, also under earlier terms. ``until_ms`` is the expiry, or 0 for
+    none. An ended link is kept, because its units may still be in the other register.
     """
 
     table: ClassVar[Table] = Table.LINKS
@@ -78,11 +78,11 @@ class Link(TableRow):
     crossed: int = 0
     crossed_before: Annotated[int, since(5)] = 0
     restated: Annotated[int, since(5)] = 0
-    """``crossed_before`` had crossed up to the source's last split, and these are so many of the present units."""
+    """``crossed_before`` is ``crossed`` at the source's last split. ``restated`` is that amount in today's units."""
 
     @property
     def used(self) -> int:
-        """All that has crossed, in the present units."""
+        """The total that has crossed, in today's units."""
         return self.restated + self.crossed - self.crossed_before
 
 
@@ -102,7 +102,7 @@ class Crossing(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class RetiredCrossings(PartRow):
-    """Under a source and a target asset: the sum of their retired crossings."""
+    """Keyed by a source and a target asset: the sum of their retired crossings."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 73
@@ -111,7 +111,7 @@ class RetiredCrossings(PartRow):
 
 
 def link_key(source: bytes, target: bytes, instrument: bytes) -> bytes:
-    """The links from one register are neighbours."""
+    """Return a link's key. The links from one register sort together."""
     return source + target + instrument
 
 
@@ -219,7 +219,7 @@ class CrossRule:
         if _unit_of(books, asset) != _unit_of(books, target):
             raise Refused(Reason.NO_LINK, "a reorganisation has reached only one of the registers")
         if holder_of(books, here.issuer) != holder_of(books, there.issuer):
-            # Else who issues in the one register would make units of another's instrument in the other one.
+            # Otherwise the issuer in one register could create units of another issuer's instrument in the other.
             raise Refused(Reason.NO_LINK, "the registers name different issuers")
         if is_mirror(books, asset) or is_mirror(books, target):
             raise Refused(Reason.IS_MIRROR, f"a mirror of {asset[:12].decode('ascii', 'replace')}")
@@ -262,13 +262,13 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
 
 
 def links_of(version: Readable, source: bytes = b"") -> Iterator[tuple[bytes, Link]]:
-    """(key, terms) of all links, or of those from one register, in order."""
+    """Yield (key, link) for all links, or for those from one register, in key order."""
     return ((key, Link.decode(row)) for key, row in rows(version, Table.LINKS, source))
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterLine:
-    """One asset in its register: what was there at first, what changed, and what is there now.
+    """The reconciliation of one asset in its register: opening balance, changes and closing balance.
 
     It adds up if ``closing`` is ``expected``.
     """
@@ -287,7 +287,7 @@ class RegisterLine:
 
 
 def register_lines(version: Readable, since: Readable | None = None) -> list[RegisterLine]:
-    """The lines of all registers, by asset: from the beginning of the ledger, or between two of its versions."""
+    """Return each asset's reconciliation line: since the ledger began, or between two of its versions."""
     before = {} if since is None else {line.asset: line for line in register_lines(since)}
     held: defaultdict[bytes, int] = defaultdict(int)
     for key, row in rows(version, Table.HOLDINGS):
@@ -313,11 +313,11 @@ def register_lines(version: Readable, since: Readable | None = None) -> list[Reg
 
 
 def check_registers(version: Readable, since: Readable | None = None) -> list[Finding]:
-    """Whether every register adds up, from rows alone; an empty list means that it does.
+    """Return the discrepancies in the registers. It reads every row, so it is for tests and audits.
 
-    For each asset, opening + issued - redeemed + in - out is what is held; in and out are the sums over the crossings,
-    each of which left one register and arrived in one other of the same instrument; each link has let through what the
-    crossings say. It reads every row: for checks, not for clients.
+    For each asset, opening + issued - redeemed + in - out must equal the units held. In and out must equal the sums of
+    the crossings, each of which left one register and arrived in another of the same instrument. Each link's count must
+    equal the sum of its crossings.
     """
     findings = [
         Finding(line.asset, None, "opening + issued - redeemed + in - out is not held", line.expected, line.closing)

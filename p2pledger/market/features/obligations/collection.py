@@ -68,7 +68,7 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
     terms = row.asset, *route, amount, Cause.OWNER, operation, purpose
     is_backed = row.cause is not DebtCause.CONTRACT
     payment = Movement(*terms, is_owed=not operation, is_outturn=row.is_outturn, is_backed=is_backed)
-    if row.cause is DebtCause.HELD:  # Being paid in must not take it past a freeze of all holders.
+    if row.cause is DebtCause.HELD:  # Paid-in money must not bypass a freeze of all holders.
         require_movable(books, place, payment, has_prior_right=True)
     move(books, place, payment)
     if asset := pooled_asset(row.creditor):  # Only a corporate action can leave a pool unpaid.
@@ -83,7 +83,10 @@ def pay(books: Books, place: BlockContext, identifier: bytes, source: bytes, amo
 def _add_arrears(
     books: Books, place: BlockContext, asset: bytes, identifier: bytes, row: Obligation, amount: int
 ) -> None:
-    """Note a late payment to a pool. That of a redemption is for all who had notes then, withdrawn since or not."""
+    """Add a late payment to a pool's income.
+
+    A late redemption payment is for all who held notes at the redemption, even if they have withdrawn since.
+    """
     pool, action = pool_of(books, asset), books.row(ActionRow, ActionRow.key(row.reference))
     if pool is not None and pool.redemption == row.reference:
         add_income(books, place, asset, identifier, row.asset, amount, row.since_ms)

@@ -20,7 +20,7 @@ from p2pledger.primitives.frozen_records import replace
 
 
 def _keep_retained(books: Books, place: BlockContext, change: Change, key: bytes, row: Obligation) -> None:
-    """Let retained collateral secure the new debts too, before the old one ends."""
+    """Make retained collateral secure the converted debts too, before the old debt ends."""
     if change.asset in row.secures:
         owed = owed_for(books, place, change, U64_MAX, row.debtor)
         is_unvalued = change.asset in owed and not change.kept
@@ -44,7 +44,7 @@ def convert_debt(books: Books, place: BlockContext, change: Change, identifier: 
 
 
 def _is_entitled(books: Books, place: BlockContext, row: Obligation) -> bool:
-    """A creditor that may not hold the old asset is not exempt from the holder rules of its outturns."""
+    """Return whether the creditor may hold the old asset. If not, it is not exempt from its outturns' holder rules."""
     try:
         require_entitled(books, place, row.asset, row.debtor, row.creditor)
     except Refused:

@@ -115,7 +115,7 @@ class OwedTo(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Claimable(PartRow):
-    """Under a creditor and an asset: the sum of its due claims on other parties (big-endian)."""
+    """Keyed by a creditor and an asset: the sum of its due claims on other parties (big-endian)."""
 
     table: ClassVar[Table] = Table.OBLIGATIONS
     kind: ClassVar[int] = 6
@@ -129,7 +129,7 @@ def obligation_id(debtor: bytes, creditor: bytes, asset: bytes, cause: DebtCause
 
 
 def held_spot(identifier: bytes) -> Spot:
-    """Return where the debtor keeps the money of an obligation with the cause HELD."""
+    """Return the spot in which the debtor keeps the money of an obligation with the cause HELD."""
     return Spot(Bucket.PAID_IN, identifier)
 
 

@@ -38,7 +38,7 @@ def _require_own_debt(row: Obligation) -> None:
 
 
 def _require_unordered(books: Books, place: BlockContext, row: Obligation) -> None:
-    """Refuse to give up a claim while an order reaches its creditor in the asset: the order may want the proceeds."""
+    """Refuse to waive a claim while a regulatory order covers its creditor in that asset: it may take the proceeds."""
     for account in filter(None, (row.creditor, row.customer)):
         for identifier in orders.orders_over(books, row.asset, account):
             order = books.row(orders.OrderRow, identifier)

@@ -29,7 +29,7 @@ from p2pledger.primitives.text.amounts import amount_text, decimal_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 _MAX_TASKS: Final = 200
-"""Tasks for each side: an issuer may owe a million holders. The last task names the command that lists the rest."""
+"""The limit on tasks for each side, as an issuer may owe a million holders. The last names the command for the rest."""
 
 _Entry = tuple[bytes, bytes, Obligation]
 """The key in an index, the identifier and the obligation."""

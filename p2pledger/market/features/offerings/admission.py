@@ -127,7 +127,7 @@ def require_outsider(books: Books, terms: OpenOffering, account: bytes, *, is_ca
 
 
 def _require_unordered(books: Books, place: BlockContext, identifier: bytes, asset: bytes, account: bytes) -> None:
-    """Refuse units that a regulatory order waits for. The bucket's prior right must not be a way around the order."""
+    """Refuse units that a regulatory order waits for, so that the bucket's prior right cannot bypass the order."""
     spot = spot_of(identifier)
     if held := holds_on(books, place, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_of(held[0].order))

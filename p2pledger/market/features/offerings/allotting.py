@@ -165,8 +165,11 @@ def _miss_secret(books: Books, place: BlockContext, identifier: bytes, row: Offe
 
 
 def _shares(row: OfferingRow, subscription: Subscription, step: int) -> tuple[int, int, int, int]:
-    """Return the quantity that is filled in full; then of the marginal bid its share rounded down, the remainder of
-    that, and its share as rounded within an over-allotment."""
+    """Return four quantities of a subscription.
+
+    They are the quantity filled in full, and for the marginal bid its share rounded down, the remainder of that
+    division, and its share as rounded within an over-allotment.
+    """
     terms, clearing = row.terms, row.clearing
     if terms.method.gives_one_lot_first:
         full, asked = terms.lot_units, subscription.quantity - terms.lot_units

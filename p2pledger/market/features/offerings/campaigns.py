@@ -63,7 +63,7 @@ def require_campaign(books: Books, identifier: bytes) -> tuple[OfferingRow, Camp
 
 
 def _require_running(place: BlockContext, row: OfferingRow) -> None:
-    """The time decides, because the task of a deadline may wait in a backlog."""
+    """Refuse unless the campaign is funded and its deadline has not passed, even if that task is still in a backlog."""
     if row.status is not Status.FUNDED:
         raise Refused(Reason.OFFERING_CLOSED, rule=f"the campaign is {row.status.name.lower()}, not funded")
     if place.time_ms >= row.due_ms:
@@ -71,7 +71,7 @@ def _require_running(place: BlockContext, row: OfferingRow) -> None:
 
 
 def released_after(row: OfferingRow, campaign: CampaignRow, milestones: int) -> int:
-    """Return all money that is released with the first milestones. The last one takes the remainders."""
+    """Return the total released once this many milestones are reached. The last milestone takes the remainders."""
     percent = campaign.terms.upfront_percent + sum(each.percent for each in campaign.terms.milestones[:milestones])
     return max(campaign.released, campaign.stakes(row) * percent // 100 + campaign.left - campaign.left_with)
 
@@ -85,7 +85,7 @@ def payout_of(row: OfferingRow, campaign: CampaignRow, milestone: int) -> int:
 
 
 def note_locked(books: Books, identifier: bytes, asset: bytes, is_locked: bool) -> None:
-    """Record whether the lead investor's lock may hold an asset."""
+    """Record whether an asset may be among the lead investor's locked securities."""
     books.put(LeadAsset, LeadAsset.key(identifier, asset), LeadAsset() if is_locked else None)
     books.put(OfferingOf, OfferingOf.key(asset, identifier), OfferingOf() if is_locked else None)
 

@@ -78,7 +78,7 @@ def _follow_election(books: Books, place: BlockContext, change: Change, account:
 
 
 def _follow_stake(books: Books, change: Change, identifier: bytes, account: bytes, elected: range) -> int:
-    """Replace the ``elected`` ones among the units that a campaign claims, and return how many it claimed."""
+    """Replace the elected units that a campaign could claim back by their outturns. Return the units it claimed."""
     campaign, found = campaign_of(books, identifier), subscription_of(books, identifier, account)
     if campaign is None or found is None or found[1].account != account or not found[1].stake:
         return 0

@@ -30,7 +30,7 @@ def limit_of(terms: OpenOffering, rank: int) -> int:
 
 
 def price_at(terms: OpenOffering, rank: int) -> tuple[int, int]:
-    """Return the price of one unit if this rank is the marginal one, and the part of it that is paid."""
+    """Return the unit price if this rank is the marginal one, and the part of it that is paid (``PAR`` is all)."""
     if not terms.method.is_by_rate:
         return limit_of(terms, rank), PAR
     per_hundred = note_price if terms.method is Method.YIELD_AUCTION else bill_price

@@ -38,7 +38,7 @@ from p2pledger.primitives.frozen_records import replace
 
 @dataclass(slots=True)
 class Dues:
-    """What allotted units have become through reorganisations and redemptions.
+    """The assets that an investor must return: its allotted units after reorganisations and redemptions.
 
     ``debts`` are the investor's claims on the issuer from an underfunded redemption, by obligation. ``is_pending``:
     such a claim has yet to arise, because the investor's bonds are not redeemed yet.
@@ -50,7 +50,8 @@ class Dues:
 
 
 def outturns_of(books: Books, row: OfferingRow, stake: Subscription, units: int, kept: int = 0) -> Counter[bytes]:
-    """Return what so many allotted units, less ``kept`` of them, have become through reorganisations and elections.
+    """Return the assets that ``units`` allotted units, less ``kept``, have become through reorganisations and
+    elections.
 
     A partial call takes an investor's share of it rounded down or up. The units that it holds show which.
     """
@@ -72,7 +73,7 @@ def outturns_of(books: Books, row: OfferingRow, stake: Subscription, units: int,
 
 
 def due_back(books: Books, row: OfferingRow, stake: Subscription, units: int, kept: int = 0) -> Dues:
-    """Return what an investor must give for the repayment of so many allotted units, less ``kept`` of them."""
+    """Return the assets that an investor must deliver to be repaid for ``units`` allotted units, less ``kept``."""
     dues, account = Dues(), stake.account
     for asset, amount in outturns_of(books, row, stake, units, kept).items():
         if (action := redeeming_action(books, asset)) is None:
@@ -90,7 +91,7 @@ def due_back(books: Books, row: OfferingRow, stake: Subscription, units: int, ke
 def with_claim(row: OfferingRow, campaign: CampaignRow, stake: Subscription, share: int) -> Subscription:
     """Return a stake that claims its share of the unreleased money, against the same part of its securities.
 
-    They are rounded to the nearest unit, or the buyer of a single share could keep it for its upfront part.
+    The securities are rounded to the nearest unit, or the buyer of a single share could keep it for its upfront part.
     """
     stakes = campaign.stakes(row)
     return replace(stake, withheld=share, unreturned=(2 * stake.awarded * campaign.rest(row) + stakes) // (2 * stakes))

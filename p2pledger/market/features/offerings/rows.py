@@ -91,7 +91,8 @@ class Result(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Clearing:
-    """The marginal level: its bids of ``demand`` share ``pool``, after better levels have taken ``before``.
+    """The allotment at the marginal price level: bids totalling ``demand`` share ``pool``. Better levels took
+    ``before``.
 
     ``rounded_down`` and ``rounded`` are the sums of their shares by both roundings. ``extras`` is the number of steps,
     or of a lottery's lots, that remain for the next subscriptions in the queue.
@@ -201,7 +202,7 @@ class Subscription(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Subscriber(PartRow):
-    """Under an offering and a party: the number of its subscription."""
+    """Keyed by an offering and a party: the number of its subscription."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 2
@@ -211,7 +212,7 @@ class Subscriber(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Participant(PartRow):
-    """Under an account and an offering in which it still has a part, as issuer, witness or investor."""
+    """The index of offerings by account, while the account takes part as issuer, witness or investor."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 3
@@ -219,7 +220,7 @@ class Participant(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BidLevel(PartRow):
-    """Under an offering and a rank: the quantity bid. The state keeps the levels sorted, best first."""
+    """Keyed by an offering and a rank: the quantity bid. The state keeps the levels sorted, best first."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 4
@@ -229,7 +230,7 @@ class BidLevel(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class QueueEntry(PartRow):
-    """Under an offering, a score of 32 bytes and a subscription's number: the queue for delivery."""
+    """Keyed by an offering, a score of 32 bytes and a subscription's number: the queue for delivery."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 5
@@ -237,7 +238,7 @@ class QueueEntry(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OfferingOf(PartRow):
-    """Under a security and an offering or campaign that holds units of it, or may yet."""
+    """The index of offerings and campaigns by a security that they hold or may still hold."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 6
@@ -245,7 +246,7 @@ class OfferingOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LeadAsset(PartRow):
-    """Under a campaign and an asset: the lead investor's locked securities, or one of their outturns."""
+    """Keyed by a campaign and an asset: the lead investor's locked securities, or one of their outturns."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 8
@@ -253,7 +254,7 @@ class LeadAsset(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Allotting(PartRow):
-    """Under a security and an offering whose allotment is under way."""
+    """Marks an offering whose allotment is under way, by security and offering."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 9
@@ -261,7 +262,7 @@ class Allotting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Electing(PartRow):
-    """Under a reorganisation, while one election takes several tasks to reach all of its account's campaigns.
+    """The progress of an election that needs several tasks to reach all of its account's campaigns, by reorganisation.
 
     ``after`` is the last ``Participant`` key that is done, and ``claimed`` the units that the campaigns so far claim.
     """
@@ -336,7 +337,7 @@ class CampaignRow(PartRow):
 
     @property
     def open_report(self) -> Report | None:
-        """The report under vote."""
+        """The report that is being voted on, if any."""
         return self.reports[-1] if self.reports and not self.reports[-1].decided_ms else None
 
     def verdict_of(self, subscription: Subscription) -> Verdict:
@@ -385,7 +386,10 @@ def subscription_of(books: Books, identifier: bytes, account: bytes) -> tuple[in
 
 
 def require_subscription(books: Books, identifier: bytes, account: bytes) -> tuple[int, Subscription]:
-    """Return the subscription for which an account acts. The keys of a party's other accounts may be a custodian's."""
+    """Return the subscription that an account or its party's main account may act on, or refuse.
+
+    The party's other accounts may not, because their keys may be a custodian's.
+    """
     found = subscription_of(books, identifier, account)
     if found is None or account not in (found[1].account, holder_of(books, account)):
         raise Refused(Reason.NOT_SUBSCRIBED)

@@ -118,7 +118,7 @@ def _open(books: Books, place: BlockContext, identifier: bytes, terms: OpenOffer
 
 
 def _require_open(place: BlockContext, row: OfferingRow) -> None:
-    """The time decides, because the task that closes the offering may wait in a backlog."""
+    """Refuse unless the offering is open and its close has not passed, even if that task is still in a backlog."""
     if row.status is not Status.OPEN or place.time_ms >= row.terms.closes_ms:
         raise Refused(Reason.OFFERING_CLOSED)
 

@@ -46,7 +46,7 @@ __all__ = ["RULES", "OfferRow", "end_offer", "expire_offer", "withdraw_for_order
 
 @dataclass(frozen=True, slots=True)
 class OfferRow(TableRow):
-    """OFFERS: amounts are those of one lot; ``lots`` are left. An offer without lots is not kept."""
+    """OFFERS: an open offer. Amounts are for one lot, and ``lots`` are left. The row is deleted with the last lot."""
 
     table: ClassVar[Table] = Table.OFFERS
 
@@ -223,7 +223,7 @@ class WithdrawOfferRule:
 
 
 def end_offer(books: Books, place: BlockContext, identifier: bytes, row: OfferRow, operation: int) -> None:
-    """What is left of an offer goes back to its maker's free units."""
+    """Delete an offer, and return its remaining units to its maker's free units."""
     spot, left = Spot(Bucket.ESCROWED, identifier), row.gives_amount * row.lots
     move(books, place, Movement(row.gives, row.by, spot, row.by, FREE_SPOT, left, Cause.RETURN, operation))
     _delete_offer(books, place, identifier, row)

@@ -25,7 +25,10 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def _order_of(block: ExecutedBlock, task: Seizing) -> tuple[OrderRow | None, bytes]:
-    """The task does not store its order. A holding has one such task at a time, so the newest fitting order is it."""
+    """Return the regulatory order behind a seizure task, which does not store it.
+
+    A holding has one such task at a time, so it is the newest order that fits.
+    """
     fitting = (
         (order, identifier)
         for identifier, order in block.after.rows(OrderRow)

@@ -28,7 +28,9 @@ from p2pledger.primitives.frozen_records import replace
 
 @dataclass(frozen=True, slots=True)
 class DeferredOrder(PartRow):
-    """Under an order that waits for a conversion: its asset, or none for all, and the time whose units it counts."""
+    """A regulatory order that waits for a conversion: its asset (empty for all), and the time as of which it counts
+    units.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 208
@@ -51,7 +53,7 @@ def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:
 
 
 def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:
-    """A seizure of one asset has no claim to the outturns of a spin-off that is dated before it."""
+    """Return whether an order leaves a spin-off's outturns alone: a seizure of one asset, dated after the spin-off."""
     is_seizure = place.has(Gate.EVENTS_IN_DATE_ORDER) and order.takes and bool(order.asset)
     return is_seizure and is_spun_off_by(books, change.terms, order.entered_ms)
 

@@ -49,7 +49,7 @@ _NO_DEBT: Final = NotApplicable("an order stops or takes units by itself, and cr
 
 
 def declare_orders(catalogue: Catalogue) -> Feature:
-    """A regulatory order reaches the encumbrances of every feature in the catalogue."""
+    """Declare the feature. It needs the catalogue, because an order reaches the encumbrances of every feature."""
     return Feature(
         name="orders",
         rows=(

@@ -26,4 +26,4 @@ RELEASES: Final = Index(24, OrderRow, lambda books, key, row: (row.lifts,) if ro
 ORDERS_NAMING: Final = Index(30, OrderRow, _accounts_named)
 APPEALED_ORDERS: Final = Index(31, OrderRow, _regulators_if_appealed)
 ORDERS_BY_ASSET: Final = by_asset(52, OrderOver, lambda books, key, row: {key[32:48]} - {EVERY_ASSET}, 48)
-"""An order over all assets need not follow a reorganisation."""
+"""The index of orders by asset. It omits orders over all assets, which need not follow a reorganisation."""

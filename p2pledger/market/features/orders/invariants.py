@@ -20,10 +20,10 @@ if not TYPE_CHECKING:
 
 
 def check_orders(version: Readable) -> list[str]:
-    """What is wrong with the orders, in sentences; an empty list means that nothing is.
+    """Return a sentence for each inconsistency in the regulatory orders.
 
-    Each row of ORDERS_OVER is one that a standing order lists, and each that is listed is there; no more units are
-    waited for in a spot than lie there; accounts and assets are flagged exactly where an order reaches them.
+    The rows of ORDERS_OVER must be exactly those that the orders in force list. Orders must not wait for more units
+    than a spot holds. Accounts and assets must be flagged exactly when an order covers them.
     """
     books = Books(version)
     findings: list[str] = []
@@ -45,7 +45,7 @@ def check_orders(version: Readable) -> list[str]:
         if key[48:] in expiring:  # It may have lapsed while its task waits in a backlog, and a state has no time.
             continue
         for item in row.attached:
-            # For any asset an order waits for proceeds alone; and what it waits for in a settlement may have settled.
+            # A row for all assets waits only for proceeds, and units attached in a settlement may have settled.
             if asset != EVERY_ASSET and item.spot.bucket is not Bucket.SETTLING:
                 place = (account, asset, item.spot)
                 waited[place] = waited.get(place, 0) + item.amount
@@ -67,5 +67,8 @@ def check_orders(version: Readable) -> list[str]:
 
 
 def _is_listed_apart(books: Books, account: bytes) -> bool:
-    """The flag of such a finished program may be out of date. A sweep, its only way to pay, sets it first."""
+    """Return whether an account is listed among its party's finished programs.
+
+    Its flag may then be out of date. A sweep, its only way to pay, sets the flag first.
+    """
     return books.row(PartyAccount, finished_prefix(holder_of(books, account)) + account) is not None

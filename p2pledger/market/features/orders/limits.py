@@ -23,16 +23,16 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.reasons import Reason
 
 MAX_READS: Final = 16_384
-"""The locks, encumbrances and rows of other orders that one order reads."""
+"""The limit on the locks, encumbrances and rows of other orders that one order reads."""
 MAX_CUSTOMERS_AT_ONCE: Final = 256
-"""The shares in omnibus accounts that an order changes in its own transaction."""
+"""The limit on omnibus customers' shares that an order changes within its own transaction."""
 MAX_ORDERS_PER_ASSET: Final = 64
 MAX_ROWS_PER_SUBJECT: Final = 4_096
 _SPOT_PAGE: Final = 256
 
 
 class OrderLimits:
-    """The reads that remain to one order. Earlier rules versions have no limits."""
+    """The remaining read budget of one regulatory order. Earlier rules versions have no limits."""
 
     def __init__(self, books: Books, place: BlockContext) -> None:
         self._books, self._applies = books, place.has(Gate.BOUNDED_ORDERS)

@@ -56,8 +56,9 @@ _MAX_ROWS: Final = 512
 
 @dataclass(frozen=True, slots=True)
 class Restated(PartRow):
-    """Under a subject, an order and the scope of a conversion: how many old units of the order's quantity and of its
-    base have been converted, and how many new units they have become."""
+    """An order's progress in a conversion, by subject, order and conversion scope: how many old units of its quantity
+    and of its base have been converted, and how many new units they have become.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 207
@@ -69,7 +70,7 @@ class Restated(PartRow):
 
 
 def _share(amount: int, part: int, whole: int) -> int:
-    """Return a share of an amount, rounded against the holder."""
+    """Return ``amount * part / whole``, rounded up and so against the holder."""
     return -(-amount * part // whole)
 
 
@@ -78,7 +79,7 @@ def _over(books: Books, subject: bytes, asset: bytes, identifier: bytes) -> Orde
 
 
 def _added(quantity: int, more: int) -> int:
-    """Return a sum that is unlimited only if ``quantity`` is."""
+    """Return ``quantity + more``, which is ``EVERYTHING`` only if ``quantity`` is."""
     return quantity if quantity == EVERYTHING else min(quantity + more, EVERYTHING - 1)
 
 
@@ -109,7 +110,7 @@ def follow_position(
     units: int,
     credits: Sequence[Credit],
 ) -> None:
-    """Extend the orders over a position of so many old units to its credits, which it has just received."""
+    """Extend the regulatory orders over a converted position of ``units`` old units to its new credits."""
     if books.is_empty(Table.ORDERS_OVER):
         return
     asset = credits[0].asset
@@ -129,7 +130,10 @@ def follow_position(
 def _follow_freezes_of_all(
     books: Books, place: BlockContext, account: bytes, bucket: Bucket, credits: Sequence[Credit]
 ) -> None:
-    """Such a freeze came after the commit point, or it would have stopped the reorganisation."""
+    """Extend freezes of all holders to an account's outturns.
+
+    Such a freeze came after the commit point, or it would have stopped the reorganisation.
+    """
     asset, paid = credits[0].asset, [each for each in credits[1:] if each.amount]
     if paid and place.has(Gate.ONE_COMMIT_POINT) and require_asset(books, asset).flags & AssetFlag.ORDERED:
         for key, _ in list(books.rows(OrderOver, NOBODY + asset)):
@@ -215,7 +219,7 @@ def follow_election(
     accepted: int,
     credits: Sequence[Credit],
 ) -> None:
-    """Extend ``holds_on_election`` to the credits that an election of so many units has just received.
+    """Extend ``holds_on_election`` to the credits that an election of ``units`` has just received.
 
     A deferred order with a quantity reaches only as many accepted units as its subject's other units fall short.
     """

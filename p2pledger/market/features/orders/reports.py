@@ -15,7 +15,7 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.dates import DAY_MS
 
 _REVIEW_MS: Final = 30 * DAY_MS
-"""No operation dismisses an appeal, so it is listed only for so long."""
+"""How long an appeal is listed as a task. No operation dismisses one."""
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
@@ -29,7 +29,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def accounts_concerned(books: Books, key: bytes, row: OrderRow) -> Iterator[bytes]:
-    """Yield the accounts that hear of an order; ``NOBODY`` stands for all holders of an asset."""
+    """Yield the accounts that are notified of an order. ``NOBODY`` stands for all holders of an asset."""
     if not (row.party or row.account):
         yield NOBODY
         return

@@ -165,7 +165,7 @@ def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> No
 
 
 def _end(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
-    """Record dates wait for the task of a deferred order, so queue it, even if it was parked or cancelled."""
+    """End an order. If it was deferred, queue its task even if parked or cancelled: record dates wait for it."""
     end_order(books, place, identifier, order, status)
     if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None:
         schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)
@@ -211,7 +211,10 @@ def _hold(books: Books, place: BlockContext, identifier: bytes, order: OrderRow)
 def _execute_deferred(
     catalogue: Catalogue, books: Books, place: BlockContext, identifier: bytes, order: OrderRow, deferred: DeferredOrder
 ) -> None:
-    """It can no longer be refused. So it reaches all there is if that is less, and holds what it cannot execute."""
+    """Execute a deferred order, which can no longer be refused.
+
+    If fewer units than its quantity are in reach, it takes those. It holds the units that it cannot execute on.
+    """
     if deferred.asset:
         require_asset(books, deferred.asset)  # This postpones the task.
     parts = take_parts(books, place, identifier, order, deferred)

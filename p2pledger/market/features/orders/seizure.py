@@ -76,20 +76,20 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _MOST_LOOKS: Final = 65_536
-"""Most holdings that one order looks at: accounts times assets."""
+"""The limit on holdings that one order examines: accounts times assets."""
 _MOST_EFFECTS: Final = 512
-"""Most spots from which one order takes."""
+"""The limit on spots from which one order takes units."""
 
 
 def subject_of(order: OrderRow) -> tuple[bytes, bool]:
-    """Whom an order with a party or an account is about, and whether with all accounts."""
+    """Return the account or party that an order names, and whether it covers all accounts of that party."""
     return (order.account, False) if order.account else (order.party, True)
 
 
 def holdings_in(books: Books, order: OrderRow, left_out: bytes = b"") -> Iterator[tuple[bytes, list[bytes]]]:
-    """(asset, accounts that hold something of it) in the scope of an order over a party or an account.
+    """Yield (asset, the accounts that hold it) for the scope of an order over a party or an account.
 
-    ``order_too_wide`` where more would have to be looked at than one operation may.
+    Refuse with ``order_too_wide`` if that would examine more holdings than one operation may.
     """
     subject, all_accounts = subject_of(order)
     accounts = [subject]
@@ -112,10 +112,11 @@ def seize(
     limits: OrderLimits | None = None,
     left_out: bytes = b"",
 ) -> tuple[Effect, ...]:
-    """Takes what the order takes now, attaches it to what it has to wait for, and says what it did.
+    """Seize the units in reach, attach the order to those that it must wait for, and return the effects.
 
-    ``out_of_reach`` (naming bucket and power) where it meets a cell that refuses; ``order_short`` where less is in
-    reach than its quantity and it does not catch later credits; ``order_too_wide``.
+    Refuse with ``out_of_reach``, naming bucket and power, if the table of powers forbids a spot. Refuse with
+    ``order_short`` if less than its quantity is in reach and it does not catch later credits, or with
+    ``order_too_wide``.
     """
     effects: list[Effect] = []
     waits: dict[tuple[bytes, bytes], list[Attachment]] = {}
@@ -197,7 +198,7 @@ def _reach(
     amount: int,
     limits: OrderLimits,
 ) -> tuple[int, Encumbrancer | None]:
-    """Takes units of one spot as the table says: (how many it reached, whose prior right the order has to wait for)."""
+    """Apply the table of powers to one spot. Return the units reached, and the prior right to wait for, if any."""
     outcome = TABLE[spot.bucket, order.power]
     if outcome is Outcome.REFUSED:
         raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")
@@ -222,14 +223,14 @@ def _reach(
     if keeper.withdraw is not None:
         if keeper.reduce is None or not keeper.reduce(books, place, spot.reference, asset, amount):
             keeper.withdraw(books, place, spot.reference)
-        # Orders that catch what becomes free come first, so less may be left of it.
+        # Orders that catch freed units come first, so fewer may be left.
         amount = min(amount, catchable(books, place, asset, account))
         take_free(books, place, order, asset, account, amount, identifier)
         return amount, None
     if outcome is Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT:
         if keeper.pass_title is not None:
             keeper.pass_title(books, spot.reference, account, order.target, amount, asset)
-        # What lies on the units stays; a controller who gets them himself holds them free.
+        # The encumbrance stays on the units, unless the target is their controller, which gets them free.
         kept = FREE_SPOT if spot.reference == order.target else spot
         note_seized(books, place, asset, [order.seized(account, order.target, amount)])
         purpose = Purpose(order, identifier)
@@ -241,10 +242,10 @@ def _reach(
 def _receivers(
     books: Books, order: OrderRow, account: bytes, asset: bytes, spot: Spot, prior: Encumbrancer
 ) -> Iterator[tuple[bytes, bytes]]:
-    """(account, asset) over which an order waits for units of a spot.
+    """Yield each (account, asset) in which an order waits for the units of a spot.
 
-    That is where they lie; and, for proceeds in whatever asset, each other account of the same holder to which the
-    settlement brings something.
+    The first is their own holding. If the order attaches to proceeds, each other account of the same holder that
+    receives something in the settlement follows, for any asset.
     """
     yield account, asset
     if TABLE[spot.bucket, order.power] is Outcome.ATTACHES_TO_PROCEEDS and prior.takers is not None:
@@ -269,7 +270,7 @@ def take_free(
 
 
 def _catch(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left: int) -> None:
-    """The rest is taken when it comes."""
+    """Make an order seize the remaining quantity from later credits."""
     subject, all_accounts = subject_of(order)
     asset = order.asset or EVERY_ASSET
     over = books.row(OrderOver, over_key(subject, asset, identifier)) or OrderOver()

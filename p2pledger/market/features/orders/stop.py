@@ -45,7 +45,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 RESUME_PAGE: Final = 1_024
 MAX_SERIES_MS: Final = 30 * DAY_MS
-"""After stops of this length in all, the market opens for a day."""
+"""The limit on the total length of consecutive stops. After it, the market must open for a day."""
 
 
 class StopMarketRule:

@@ -53,7 +53,7 @@ def _records(read: Reading, candidates: Iterable[tuple[bytes, OrderRow]]) -> Ord
 
 
 def may_read_order(read: Reading, row: OrderRow) -> bool:
-    """Whether one may read of an order: all may of one that reaches everybody's units of an asset."""
+    """Return whether the reader may see an order. Everybody may see one that covers all holders of an asset."""
     reached = tuple(filter(None, (row.party, row.account)))
     others = tuple(filter(None, (row.authority, row.approver, row.target)))
     return not reached or read.scope.may_read_any((*reached, *others), row.asset or None)
@@ -78,7 +78,7 @@ def _order_line(identifier: bytes, row: OrderRow) -> OrderLine:
 
 
 def explain(read: Reading, fields: Fields) -> Decision:
-    """What ``permissions.require`` would decide, and by which rule."""
+    """The decision of the permission rules on an operation, and the rule that makes it."""
     who, code = fields.binary("who", 32), fields.integer("operation", most=255)
     asset, amount = optional(fields, "asset", 16), fields.integer("amount")
     if code not in OPERATIONS:

@@ -9,4 +9,4 @@ from p2pledger.market.conditions.custody import Beneficiary
 from p2pledger.market.reading.indexes import Index
 
 SHARES: Final = Index(10, Beneficiary, lambda books, key, row: {key[48:]} - {NOBODY}, 72)
-"""The core computes the same entries (``native/market/instruction_indexes.c``)."""
+"""The index of shares by beneficiary. The core computes the same entries (``native/market/instruction_indexes.c``)."""

@@ -49,7 +49,7 @@ from p2pledger.primitives.schema.forms import Operation
 __all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
-"""Roles that a depository may give and take. The others are offices, given by an operator or by a vote."""
+"""The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""
 _CUSTODIANS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     {
         Tier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
@@ -57,7 +57,7 @@ _CUSTODIANS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
         Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
-"""Tier -> the roles of those who may keep its accounts."""
+"""The roles that may be the custodian of an account, by tier."""
 _OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     {
         Tier.INVESTOR: frozenset(Role),
@@ -65,11 +65,11 @@ _OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
         Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
-"""Tier -> the roles of those who may own its accounts."""
+"""The roles that may own an account, by tier."""
 MERGE_PAGE: Final = 128
 _PAGE_COST: Final = 16
 _TOP: Final = frozenset({Role.BANK, Role.DEPOSITORY})
-"""Roles of those who may keep an account with nobody above."""
+"""The custodian roles that need no upper account."""
 
 
 class RegisterPartyRule:
@@ -127,7 +127,7 @@ class RegisterPartyRule:
 
 
 def _require_sound(operation: RegisterParty, rules_version: int) -> tuple[str, ...]:
-    """The roles, if all fields are in order; ``bad_party``, naming the field, otherwise."""
+    """Validate a party's fields and return its roles, or refuse with ``bad_party``, naming the field."""
     if not name_is_clean(operation.name):
         raise Refused(Reason.BAD_PARTY, rule="name (printable characters)")
     roles = [number.role for number in operation.roles]
@@ -174,7 +174,7 @@ class RegisterAccountRule:
         if owner != account and books.row(Party, account) is not None:
             raise Refused(Reason.BAD_CUSTODY, rule="a party's own account")
         require_fitting(books, operation)
-        # An order over a party must be able to reach all that it has.
+        # An order over a party must be able to reach all of its accounts.
         if (count := count_accounts(books, place, owner)) >= MOST_ACCOUNTS:
             raise Refused(Reason.BAD_CUSTODY, rule=f"a party has at most {MOST_ACCOUNTS} accounts")
         if owner != account:
@@ -203,7 +203,7 @@ def merge_holder(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def require_fitting(books: Books, operation: RegisterAccount) -> None:
-    """``bad_custody`` unless the roles and the upper account fit the tier."""
+    """Refuse with ``bad_custody`` unless the roles and the upper account fit the tier."""
     tier, custodian_roles = operation.tier, _roles(books, operation.custodian)
     if not custodian_roles & _CUSTODIANS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"custodian of tier {tier.name.lower()}")

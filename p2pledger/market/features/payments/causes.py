@@ -20,7 +20,7 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
         row = block.row(Payment, identifier)
         cause = BusinessCause.PAYMENT_RELEASE if movement.cause is Cause.RETURN else BusinessCause.PAYMENT_RESERVATION
         return Explanation(cause, subject=identifier, counterparty=row.payee if row else b"")
-    if movement.cause is Cause.OWNER:  # The banks' reserves. The customers are no business of this account's readers.
+    if movement.cause is Cause.OWNER:  # The banks' reserves. This account's readers must not learn the customers.
         return Explanation(BusinessCause.INTERBANK_RESERVES)
     payment, identifier = movement.purpose
     other = payment.payer if movement.source is None else payment.payee

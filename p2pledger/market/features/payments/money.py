@@ -78,7 +78,7 @@ class AuthoriseMoneyRule:
         if operation.kind is MoneyKind.BANK and present is None:
             books.put(Attestation, asset, Attestation(0, 0, NOBODY, 0))
         elif present is not None and present.greatest_age_ms != operation.greatest_age_ms:
-            # Payments were forgotten by the old age: what was attested, or will be about the time before, is too old.
+            # Payments were dropped under the old maximum age, so any attestation as of an earlier time is too old.
             books.put(Attestation, asset, Attestation(0, place.time_ms, NOBODY, 0))
         set_asset_flag(books, asset, AssetFlag.UNAPPROVED, False)
 
@@ -207,4 +207,4 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         SetPaymentPolicy: SetPaymentPolicyRule(),
     }
 )
-"""The rules of money; those of payments: ``payments/rules.py``."""
+"""The rules of money. Those of payments are in ``payments/rules.py``."""

@@ -25,7 +25,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
     @cache
     def running_totals(asset: bytes) -> dict[bytes, int]:
-        """A bank reads its whole queue. For a customer the rest belongs to others, so it reads only the head."""
+        """Return the running total at each queued payment. A bank reads its whole queue, a customer only the head."""
         is_bank = require_asset(read.books, asset).issuer in accounts
         queue = dict(islice(queue_of(read.books, asset), None if is_bank else MOST_AT_ONCE))
         return dict(zip(queue, accumulate(queue.values()), strict=True))
@@ -65,7 +65,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the queued payments to these accounts, uncounted. A payer's free money no longer includes them."""
+    """Yield the queued payments to these accounts, as not agreed. A payer's free money already excludes them."""
     for _, row in read.queued(WAITING_PAYMENTS, accounts, DueKind.PAYMENT_RETRY):
         if row.payee in accounts:
             yield CashFlow(row.target_asset, 0, row.amount, "payment", is_agreed=False)

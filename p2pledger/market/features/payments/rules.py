@@ -64,7 +64,7 @@ __all__ = [
 ]
 
 DAY_MS: Final = 86_400_000
-"""Time for which a payment waits that names no moment."""
+"""How long a payment without its own expiry may wait."""
 FIRST_RETRY_MS: Final = 1_000
 """Time after which a waiting payment is tried again; it doubles with each try."""
 MOST_RETRY_MS: Final = 60_000
@@ -74,7 +74,7 @@ MOST_AT_ONCE: Final = 64
 
 
 class PaymentStatus(IntEnum):
-    """Where a payment stands. WAITING is followed by one of the others, and none of these by anything."""
+    """A payment's status. WAITING is followed by one of the others, which are final."""
 
     WAITING = 0
     SETTLED = 1
@@ -86,10 +86,10 @@ class PaymentStatus(IntEnum):
 class Payment(TableRow):
     """PAYMENTS: a payment from one bank's customer to another's.
 
-    ``entry_``: when it was handed in; ``end_``: when it was settled, cancelled or returned, 0 while it waits.
+    ``entry_``: when it was submitted; ``end_``: when it was settled, cancelled or returned, 0 while it waits.
     ``reason``: why it was returned (a reason code; ``wrong_time`` where it expired), or 0. ``position``: its number in
-    the queue; ``next_ms``: when it is tried next, or expires; ``tries``: how often it was tried by itself; 0 where it
-    never waited.
+    the queue; ``next_ms``: when it is tried next, or expires; ``tries``: how often its timer has retried it. These are
+    0 if it never waited.
     """
 
     table: ClassVar[Table] = Table.PAYMENTS
@@ -121,17 +121,17 @@ class Waiting(TableRow):
 
 
 def waiting_key(asset: bytes, position: int, payment: bytes) -> bytes:
-    """The queue of one money, first come first."""
+    """Return a payment's key in the queue of its money, which sorts first in, first out."""
     return asset + position.to_bytes(8, "big") + payment
 
 
 def queue_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, int]]:
-    """(identifier, amount) of the payments that wait for the reserves behind this money, in their order."""
+    """Yield (identifier, amount) of the queued payments in a bank's money, in queue order."""
     return ((key[24:], row.amount) for key, row in books.rows(Waiting, asset))
 
 
 def waiting_amount(books: Books, asset: bytes) -> int:
-    """The sum over the queue of one money."""
+    """Return the total of the queued payments in a bank's money."""
     return sum(amount for _, amount in queue_of(books, asset))
 
 
@@ -146,14 +146,17 @@ def _is_quarantined(books: Books, asset: bytes) -> bool:
 
 
 def _is_covered(books: Books, source: Money, target: Money, amount: int) -> bool:
-    """Whether the payer's bank has the reserves. Within one reserve account none are needed."""
+    """Return whether the payer's bank has the reserves. Within one reserve account none are needed."""
     if source.reserve_account == target.reserve_account:
         return True
     return books.holding(source.reserve_asset, source.reserve_account).free >= amount
 
 
 def _make(books: Books, place: BlockContext, payment: Payment, spot: Spot) -> None:
-    """Burns, moves reserves, mints. Refused where anything but the reserves stands in the way, half done."""
+    """Settle a payment: burn the payer's money, move the reserves, and mint the payee's money.
+
+    A refusal, for any cause but the reserves, may leave it half done, so the caller rolls back.
+    """
     source, target = books.row(Money, payment.source_asset), books.row(Money, payment.target_asset)
     assert source is not None, "a payment in money that nobody has authorised"
     assert target is not None, "a payment in money that nobody has authorised"
@@ -175,7 +178,7 @@ def _make(books: Books, place: BlockContext, payment: Payment, spot: Spot) -> No
 
 
 def _wake(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Reserves behind this money came in, or the queue moved up: its first payment is tried as soon as can be."""
+    """Retry the first queued payment of this money at once, because reserves have arrived or the queue has moved up."""
     for identifier, _ in queue_of(books, asset):
         payment = _require_payment(books, identifier)
         if payment.next_ms > place.time_ms:
@@ -184,7 +187,7 @@ def _wake(books: Books, place: BlockContext, asset: bytes) -> None:
 
 
 def _plan(books: Books, identifier: bytes, payment: Payment, next_ms: int) -> None:
-    """A payment that waits is tried at this moment and at no other."""
+    """Reschedule a queued payment's only task for this time."""
     unschedule(books, payment.next_ms, DueKind.PAYMENT_RETRY, identifier)
     schedule(books, next_ms, DueKind.PAYMENT_RETRY, identifier)
     books.put(Payment, identifier, replace(payment, next_ms=next_ms))
@@ -198,7 +201,7 @@ def _end(
     status: PaymentStatus,
     reason: Reason = Reason.OK,
 ) -> None:
-    """A payment that waited waits no more."""
+    """Take a payment out of the queue with its final status, and wake the next one."""
     unschedule(books, payment.next_ms, DueKind.PAYMENT_RETRY, identifier)
     books.put(Waiting, waiting_key(payment.source_asset, payment.position, identifier), None)
     ended = replace(
@@ -231,10 +234,10 @@ def cancel_for_order(books: Books, place: BlockContext, identifier: bytes) -> No
 
 
 def _work(books: Books, place: BlockContext, asset: bytes, wanted: bytes = b"") -> int:
-    """Makes the payments of a queue in their order, as far as reserves reach; returns how many it looked at.
+    """Settle a queue's payments in order while reserves suffice, and return how many were examined.
 
-    One that something else stands in the way of is returned to its payer; or, if not even that may be, skipped. For the
-    ``wanted`` one that refusal is raised instead.
+    A payment with another obstacle is returned to its payer, or skipped if that is refused too. For the payment
+    ``wanted``, the refusal is raised instead.
     """
     looked_at = 0
     for identifier, amount in islice(queue_of(books, asset), MOST_AT_ONCE):
@@ -363,7 +366,7 @@ class PayAcrossRule:
 
 
 def _require_waiting(books: Books, account: bytes, identifier: bytes) -> Payment:
-    """A payment of this account, or of a customer of this bank, that waits."""
+    """Return a queued payment of this account, or of a customer of this bank, or refuse."""
     payment = books.row(Payment, identifier)
     if payment is None or account not in (payment.payer, require_asset(books, payment.source_asset).issuer):
         raise missing(books, identifier, Reason.UNKNOWN_PAYMENT)

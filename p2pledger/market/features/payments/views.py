@@ -19,7 +19,7 @@ __all__ = ["BankLine", "SupplyOfMoney", "money_supply", "supply_of_money"]
 
 @dataclass(frozen=True, slots=True)
 class BankLine:
-    """One bank's money: what circulates, what stands behind it, and what waits."""
+    """One bank's money: the amount in circulation, its backing, and its queued payments."""
 
     asset: bytes
     circulating: int
@@ -28,15 +28,15 @@ class BankLine:
     backing: int
     reserves: int
     waiting: int
-    """the amount of payments that wait for reserves"""
+    """The total of the payments that wait for reserves."""
     quarantined_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class SupplyOfMoney:
-    """The money of one currency: base money, of which ``reserves`` lie with banks, and the money of each bank.
+    """The supply of one currency: base money, of which banks hold ``reserves``, and the money of each bank.
 
-    ``unauthorised``: (asset, circulating) of money of the currency that nobody has authorised.
+    ``unauthorised`` has (asset, amount in circulation) for each money of the currency that is not authorised.
     """
 
     currency: str
@@ -57,7 +57,7 @@ class SupplyOfMoney:
 
 
 def supply_of_money(version: Readable, currency: str) -> SupplyOfMoney:
-    """All money of a currency in one version of the state. Zeros where there is none."""
+    """Return the supply of a currency in one version of the state; zeros if it has no money."""
     books, instrument = Books(version), currency.encode().ljust(12, b"\0")
     base, only_authorised = 0, False
     banks: list[BankLine] = []
@@ -127,7 +127,7 @@ def money_supply(read: Reading, fields: Fields) -> MoneySupply:
             CurrencyLine(
                 supply.currency,
                 decimals,
-                # Sums over several assets can exceed what one asset can have, and what a statement can say.
+                # Sums over several assets can exceed the 64 bits of a response field.
                 min(U64_MAX, supply.base),
                 min(U64_MAX, supply.reserves),
                 min(U64_MAX, supply.bank_money),

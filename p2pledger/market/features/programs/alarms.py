@@ -19,7 +19,7 @@ def waiting_key(books: Books, program: bytes, row: WakeUp) -> bytes:
 
 
 def outage_of(books: Books, place: BlockContext, row: WakeUp) -> int:
-    """Return the milliseconds without blocks or business that have hit a wake-up, as long as it is a scheduled task."""
+    """Return the milliseconds of outage or market-wide stop that have delayed a wake-up while it was scheduled."""
     if row.outage_ms or row.is_admitted:  # The backlog does not record a wait for gas.
         return row.outage_ms
     if row.set_ms < resumed_ms(books) and (lost_ms := stopped_ms(books, place, row.due_ms)):

@@ -1,4 +1,4 @@
-"""The ledger as the machine sees it: code, storage, and the functions of the system address.
+"""The EVM's view of the ledger: code, storage, and the functions of the system address.
 
 A system function is charged before it works. It fails by raising ``Refused``, which the calling frame sees as a revert
 with ``Error(string)``. Two refusals concern the moment and not the program, so they pass through the machine and end
@@ -61,7 +61,7 @@ _PRICE_ONE: Final = 10**18
 _MAX_NAME_BYTES: Final = 64
 _NO_CODE: Final = core.evm.AccountState()
 SYSTEM_STATE: Final = core.evm.AccountState(b"\xfe")
-"""Compilers refuse to call an address without code."""
+"""The system address has placeholder code, because compilers refuse to call an address without any."""
 _GUARDED: Final = ~int(AccountFlag.PROGRAM)
 _Call = core.evm.SystemCall
 
@@ -73,14 +73,14 @@ class ProgramPayment(NamedTuple):
 
 
 class HostError(Exception):
-    """Carries an error around the machine. One that passed through a core would stop the node (``containment.py``)."""
+    """Carries an error past the EVM. An error that passed through a core would stop the node (``containment.py``)."""
 
     def __init__(self, error: Exception, gas_left: int) -> None:
         self.error, self.gas_left = error, gas_left
 
 
 class _OutOfGas(Exception):
-    """A system function costs more than its frame has."""
+    """A system function costs more gas than its call frame has left."""
 
 
 class Host:
@@ -107,9 +107,9 @@ class Host:
         self.with_code: list[bytes] = []
         self.loads: dict[bytes, bytes] = {}
         self.answers: list[tuple[bool, int, bytes]] = []
-        """These three record what the machine was told, so that an index can trace the run later."""
+        """This and the two attributes before it record the EVM's inputs, so that an index can trace the run later."""
         self.outage_ms = 0
-        """Of the wake-up that this run has used up."""
+        """The outage that delayed the wake-up which this run consumes."""
         self._savepoints: list[tuple[Mark, Mapping[bytes, int]] | None] = []
         self._permissions: int | None = None
         self._gas = self._used = 0
@@ -226,7 +226,7 @@ class Host:
         return _word(self.books.holding(asset, program).total - self._disposable(asset, program))
 
     def _disposable(self, asset: bytes, program: bytes) -> int:
-        """Frozen units stay in the free bucket, so only the orders can tell how many a program may pay."""
+        """Return the units that a program may pay. Frozen units stay in the free bucket, so this reads the orders."""
         books = self.books
         is_ordered = require_asset(books, asset).flags & AssetFlag.ORDERED
         if is_ordered or require_account(books, program).flags & AccountFlag.ORDERED:
@@ -243,7 +243,7 @@ class Host:
         return self._price(self._account(call, 0), _text(call, 1), self._day(call, 2))
 
     def final_price(self, call: _Call) -> bytes:
-        """Return ``price`` as it was before the first merger or spin-off since a day, and the record date of that."""
+        """Return ``price`` as it was before the first merger or spin-off since a day, and that event's record date."""
         publisher, name, day = self._account(call, 0), _text(call, 1), self._day(call, 2)
         since_day, assets = self._day(call, 3), [each for each in assets_named(name) if self.books.asset(each)]
         for asset in assets:
@@ -275,7 +275,9 @@ class Host:
         return _word(outturn_since(self.books, asset, amount, since_ms)[_asset(call, 3)])
 
     def _charge_history(self, asset: bytes, since_ms: int) -> None:
-        """Each step of a lineage reads all the assets that it has reached, so later steps cost more."""
+        """Charge gas for reading an asset's reorganisations. Each step reads all assets reached, so later ones cost
+        more.
+        """
         for count, _ in enumerate(lineage(self.books, asset, since_ms)):
             self._charge(HISTORY_GAS + READ_GAS * count)
 
@@ -288,7 +290,7 @@ class Host:
         return b""
 
     def outage(self, call: _Call) -> bytes:
-        """A caller may get ahead of a late wake-up, so it must see the same outage."""
+        """Return the seconds of outage that delayed the wake-up. A call that precedes a late wake-up sees them too."""
         books, program = self.books, self.programs[call.sender]
         outage_ms = self.outage_ms if program == self._program else 0
         if (row := wake_up_of(books, program)) is not None:
@@ -313,7 +315,7 @@ class Host:
 
 
 def accounts_at(books: Books, address: bytes) -> list[bytes]:
-    """Return up to two accounts with this address. A second one takes about 2^80 hashes, and both are the finder's."""
+    """Return up to two accounts with this address. A collision takes about 2^80 hashes, and its finder owns both."""
     found = [key for key, _ in books.stored(Table.ACCOUNTS, address, None, 2)]
     return found or [key for key, _ in islice(books.rows(Account, address), 2)]
 

@@ -26,7 +26,7 @@ from p2pledger.primitives.policies import SUSPENDED
 
 
 def check_programs(state: Readable) -> Iterator[str]:
-    """Yield each account that somebody could sign for, each wrong count, and each wake-up that would never run."""
+    """Check that nobody can sign for a program's account, that counts are right, and that every wake-up will run."""
     books = Books(state)
     used = Counter(key[1:33] for key, _ in books.rows(Slot))
     quotas: dict[bytes, Quota] = {}

@@ -45,7 +45,7 @@ _RESUME_PAGE: Final = 64
 
 
 def run_wake_up(books: Books, place: BlockContext, program: bytes, row: WakeUp, caller: bytes, gas: int) -> ProgramRun:
-    """Use up a wake-up, and call ``wake()`` from the system address."""
+    """Consume a wake-up, and call the program's ``wake()`` from the system address."""
     set_wake_up(books, program, None)
     host = Host(books, place, program, row.asked_by, WakeProgram.code, {})
     host.outage_ms = row.outage_ms
@@ -100,7 +100,7 @@ def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _next_waiting(books: Books, party: bytes) -> bytes | None:
-    """Return the key of the oldest wake-up of the next party after this one, in a circle."""
+    """Return the key of the oldest wake-up of the next party after this one, wrapping round to the first."""
     later = books.rows(Waiting, after=Waiting.key(party, b"\xff" * 48))
     found = next(later, None) or next(books.rows(Waiting), None)
     return None if found is None else found[0]

@@ -16,7 +16,7 @@ MAX_STORED_OUTPUT: Final = 256
 
 
 def runs_in(told: Iterable[object], *, has_failed: bool) -> list[Run]:
-    """Return the runs that a transaction's rules have reported. If it has failed, none of them stands."""
+    """Return the runs that a transaction's rules have reported. If it has failed, they are marked as undone."""
     runs = [each for each in told if type(each) is Run]
     if has_failed:
         return [Run(replace(each, events=(), is_undone=each.status == RETURNED), inputs) for each, inputs in runs]

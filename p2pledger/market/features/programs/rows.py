@@ -15,7 +15,7 @@ from p2pledger.primitives.reasons import Reason
 
 @dataclass(frozen=True, slots=True)
 class Deployment(PartRow):
-    """Under a program: its description for people."""
+    """A program's human-readable description, by program."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 1
@@ -30,7 +30,7 @@ class Deployment(PartRow):
 
 
 class File(IntEnum):
-    """The numbers stand in keys."""
+    """The kinds of a program's files. The numbers are stored in keys."""
 
     CODE = 0
     BYTECODE = 1
@@ -41,7 +41,7 @@ class File(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class FileRow(PartRow):
-    """Under a program and a ``File``."""
+    """The content of a program's file, by program and ``File``."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 2
@@ -51,7 +51,7 @@ class FileRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Slot(PartRow):
-    """Under a program and a storage key: a value that is not zero."""
+    """Keyed by a program and a storage key: a value that is not zero."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 3
@@ -61,7 +61,7 @@ class Slot(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Quota(PartRow):
-    """Under a party: its programs that are not cleared yet, and the slots reserved for them."""
+    """Keyed by a party: its programs that are not cleared yet, and the slots reserved for them."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 4
@@ -72,7 +72,7 @@ class Quota(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class WakeUp(PartRow):
-    """Under a program: its one wake-up. ``asked_by`` made the call that led to it, and hears of a failure.
+    """A program's single wake-up. ``asked_by`` made the call that led to it, and is notified of a failure.
 
     ``outage_ms`` is the outage that has delayed it. ``is_admitted``: it has waited for gas, and its turn has come.
     ``set_ms`` is when the program asked for it.
@@ -93,7 +93,7 @@ class WakeUp(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Failing(PartRow):
-    """Under ``asked_by`` and a program whose wake-up has failed."""
+    """The index of failed wake-ups, by ``asked_by`` and program."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 6
@@ -101,7 +101,7 @@ class Failing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Waiting(PartRow):
-    """Under a party, a due time and a program: a wake-up that waits for gas."""
+    """Keyed by a party, a due time and a program: a wake-up that waits for gas."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 7

@@ -63,7 +63,7 @@ from p2pledger.primitives.schema.forms import Operation
 
 DEPLOY_GAS: Final = 100_000
 ACCOUNT_GAS: Final = 250
-"""For each account that the deployer's party has: they are counted."""
+"""The gas for each account of the deployer's party, because a deployment counts them."""
 
 
 class DeployProgramRule:
@@ -257,7 +257,7 @@ def _require_runnable(books: Books, place: BlockContext, program: bytes) -> None
 
 
 def _sender(books: Books, account: bytes) -> bytes:
-    """Return a signer's address. Nobody may pass for a program by sharing its address."""
+    """Return a signer's address. Refuse one that shares a program's address, so that nobody can pass for a program."""
     address = address_of(account)
     if books.stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1):
         raise Refused(Reason.PROGRAM_ACCOUNT, "the caller has the address of a program")

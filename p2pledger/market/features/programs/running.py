@@ -16,13 +16,13 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 
 CALL_GAS: Final = 15_000
-"""It also pays for loading the called program, of any size. The machine charges for other programs."""
+"""The base gas of a call. It covers loading the called program, of any size; the EVM charges for loading others."""
 BYTE_GAS: Final = 4
 SCAN_GAS: Final = 45
-"""For each step of the scan of a deployment's code. At this price a scan is no slower than the slowest program."""
+"""The gas for each step of scanning a deployment's code. At this price a scan is no slower than the slowest program."""
 MAX_EVENTS: Final = 64
 MAX_EVENT_BYTES: Final = 16_384
-"""Of one run, with 32 for each topic and for each event."""
+"""The limit on one run's event data, counting 32 bytes for each topic and for each event."""
 RETURNED: Final = "returned"
 OVER_LIMIT: Final = "over_limit"
 
@@ -36,7 +36,7 @@ _NOT_STARTED: Final = core.evm.Result(core.evm.Status.OUT_OF_GAS, 0, 0, b"", 0, 
 
 
 class Inputs(NamedTuple):
-    """With its report and the code of ``programs``, all that is needed to repeat a run.
+    """The inputs of a run. With its report and the code of ``programs``, they suffice to repeat it.
 
     ``gas`` is one more than the machine got, and 0 if it did not start. Each of ``loads`` is address, key and value.
     """
@@ -50,7 +50,7 @@ class Inputs(NamedTuple):
 
 
 class Run(NamedTuple):
-    """A run in ``Books.told``."""
+    """A run's report and inputs, as an item of ``Books.told``."""
 
     report: ProgramRun
     inputs: Inputs
@@ -105,10 +105,10 @@ def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core
 
 
 def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.Result) -> tuple[core.evm.Result, str]:
-    """Fail a deployment whose code needs something that the machine lacks, and name that.
+    """Fail a deployment whose code needs an instruction that the EVM lacks, and return its name with the result.
 
-    A constructor has shown what it needs by running. It is scanned only to explain a failure without a reason.
-    The gas that it has left bounds the scan and pays for it, whatever the verdict.
+    A constructor has shown its needs by running, so it is scanned only to explain a failure without a reason. Its
+    remaining gas bounds the scan and pays for it, whatever the result.
     """
     # Most processes never see a deployment.
     from p2pledger.primitives.market.bytecode import Scan, missing_instruction, selectors_of

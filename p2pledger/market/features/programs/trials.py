@@ -51,11 +51,11 @@ MAX_FIRST_STEP: Final = 250_000
 TRACE_PAGE: Final = 2_048
 _STACK_WORDS: Final = 7
 _MAX_WORDS: Final = 8_000_000
-"""Of the stacks and call data of all steps up to a page's end. The tracing machine copies them, and no gas pays."""
+"""The limit on stack and call data words in all steps up to a page's end. The tracer copies them, and no gas pays."""
 _DATA_SIZE_AT: Final = {"CALL": 5, "CALLCODE": 5, "DELEGATECALL": 4, "STATICCALL": 4}
-"""Counted from the top of the stack."""
+"""The position of each instruction's data size argument, counted from the top of the stack."""
 _MAX_MEMORY_WORDS: Final = 2**16
-"""More than a transaction's gas buys."""
+"""The cap on the words that are counted for one call's data. It is more than a transaction's gas can buy."""
 
 
 def program_read(read: Reading, fields: Fields) -> ProgramRun:
@@ -109,7 +109,7 @@ def program_trace(read: Reading, fields: Fields) -> ProgramTrace:
 
 
 class PageFull(Exception):
-    """Ends a traced run."""
+    """Raised to end a traced run once its page of steps is full."""
 
 
 class Tracer:
@@ -162,7 +162,7 @@ def _operation(read: Reading, fields: Fields) -> RunningOperation:
 
 
 def _execute(books: Books, place: BlockContext, operation: RunningOperation) -> tuple[int, str]:
-    """Return the code and the rule of the receipt."""
+    """Execute an operation, and return the reason code and the rule name of its receipt."""
     if not operation.exists_in(place.rules_version):
         return int(Reason.NOT_IN_FORCE), ""
     try:

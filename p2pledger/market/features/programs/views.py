@@ -149,7 +149,7 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield each program's units as its deployer's secured debt. Only the code knows to whom, until it has an heir."""
+    """Yield each program's units as its deployer's secured debt. The creditor is unknown until there is an heir."""
     heirs = {
         key[1:33]: row.heir
         for key, row in read.books.rows(ProgramRow)

@@ -56,7 +56,7 @@ _HOUR_MS: Final = 3_600_000
 
 
 class RecoveryStatus(IntEnum):
-    """The numbers stand in rows."""
+    """A recovery's status. The numbers are stored in rows."""
 
     PENDING = 0
     COMPLETED = 1
@@ -66,7 +66,7 @@ class RecoveryStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class GuardiansRow(PartRow):
-    """By account: its recovery policy."""
+    """Keyed by account: its recovery policy."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 0
@@ -79,7 +79,7 @@ class GuardiansRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class GuardiansChange(PartRow):
-    """By account: the recovery policy that waits to replace the present one."""
+    """Keyed by account: the recovery policy that waits to replace the present one."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 1
@@ -93,7 +93,7 @@ class GuardiansChange(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryRow(PartRow):
-    """By account: its latest recovery."""
+    """Keyed by account: its latest recovery."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 2
@@ -101,23 +101,23 @@ class RecoveryRow(PartRow):
     number: int
     by: tuple[bytes, ...]
     versions: tuple[int, ...]
-    """Of the policies of ``by`` when they signed."""
+    """The version of each policy of ``by`` at the time of signing."""
     document: bytes
-    """Of an order; empty where guardians started it."""
+    """The document of the regulators' order; empty if guardians started the recovery."""
     policy: Policy
     effective_ms: int
     suspended: tuple[Policy, ...]
-    """The policy that is switched off meanwhile, or none."""
+    """The signing policy that is suspended during the recovery, or none."""
     status: RecoveryStatus = RecoveryStatus.PENDING
 
 
 def guardians_of(books: Books, account: bytes) -> GuardiansRow:
-    """The recovery policy in force; an empty one where there is none."""
+    """Return an account's recovery policy in force; an empty one if it has none."""
     return books.row(GuardiansRow, GuardiansRow.key(account)) or GuardiansRow((), 0, 0, False)
 
 
 def pending_recovery(books: Books, account: bytes) -> RecoveryRow | None:
-    """The recovery whose time lock runs."""
+    """Return an account's recovery if its time lock is running, else None."""
     row = books.row(RecoveryRow, RecoveryRow.key(account))
     return row if row is not None and row.status is RecoveryStatus.PENDING else None
 
@@ -259,9 +259,10 @@ def change_guardians(books: Books, place: BlockContext, account: bytes) -> int:
 
 
 def hand_over(books: Books, place: BlockContext, account: bytes, policy: Policy) -> None:
-    """The party that owns an account gives it new keys. Guardians go with the old keys, which named them.
+    """Give an account the new keys that its owning party has chosen, and remove the guardians that the old keys named.
 
-    An order stays. So do the guardians of a party's own account: there its present keys are asking.
+    A recovery that regulators ordered stays. So do the guardians of a party's own account, since its current keys have
+    signed this change.
     """
     require_no_program(books, account)
     if holder_of(books, account) != account:
@@ -332,7 +333,7 @@ def _is_voter(books: Books, place: BlockContext, account: bytes) -> bool:
 
 
 def _two_regulators(books: Books, by: Sequence[bytes], account: bytes) -> bool:
-    """A regulator has no say about its own keys: a thief may hold them."""
+    """Return whether ``by`` has two regulators other than the account's own party, whose keys a thief may hold."""
     parties = {holder_of(books, one) for one in by if has_role(books, one, Role.REGULATOR)}
     return len(parties - {holder_of(books, account)}) >= 2
 

@@ -39,7 +39,7 @@ def recovery(read: Reading, fields: Fields) -> Recovery:
 
 
 def recovery_tasks(read: Reading, item: DueItem, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """A time lock that runs, for the account, its guardians and whoever started it."""
+    """Yield a notice of a running time lock for the account, its guardians and whoever started it."""
     account = item.reference
     row = pending_recovery(read.books, account) if item.kind is DueKind.RECOVERY else None
     concerned = {account, *guardians_of(read.books, account).guardians, *(row.by if row else ())}

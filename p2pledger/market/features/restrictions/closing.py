@@ -50,9 +50,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 16
-"""The participants of one run of the task."""
+"""The number of participants that one run of the task processes."""
 _OUTAGE_MS: Final = 3_600_000
-"""A deadline that is served later may have passed while nobody could answer. Such silence waives nothing."""
+"""A deadline that is served later than this may have passed during an outage. Silence then waives no right."""
 _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFLOW)
 
 
@@ -75,7 +75,7 @@ def advance_sale(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def after_company(row: SaleRow, place: BlockContext) -> SaleRow:
-    """Return a sale in the phase after the company's."""
+    """Return a sale in the phase that follows the company's decision."""
     if row.investor_refusal or row.tag_along:
         return replace(row, phase=Phase.INVESTORS_DECIDE, due_ms=place.time_ms + row.investor_days * DAY_MS)
     return _allotting(row, place)

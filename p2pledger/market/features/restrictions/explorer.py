@@ -15,7 +15,7 @@ _ANSWERS: Final = {
     "tag_along": {"tag": "tag"},
     "consent_to_drag": {"consent": "consent"},
 }
-"""Task -> each choice, and its command under ``company sale``."""
+"""For each task, its choices and their commands under ``company sale``."""
 
 
 def _answer(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:

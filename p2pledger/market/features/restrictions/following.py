@@ -81,7 +81,7 @@ def _withdraw_later(books: Books, place: BlockContext, change: Change, key: byte
 
 
 def _rescaled(change: Change, units: int) -> int:
-    """Return a weight or a limit in new units. It does not vanish."""
+    """Return a weight or a limit in new units. A positive one stays at least 1."""
     return min(max(change.units(units), min(units, 1)), U64_MAX)
 
 

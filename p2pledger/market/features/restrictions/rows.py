@@ -139,7 +139,7 @@ class Participant(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Queued(PartRow):
-    """Under a sale, a side, a rank and a participant."""
+    """A participant's place in the order of allotment, by sale, side, rank and participant."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 44
@@ -147,7 +147,7 @@ class Queued(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenSale(PartRow):
-    """Under a share, a phase and a sale that has not ended."""
+    """The index of open sales, by share and phase."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 45
@@ -155,7 +155,9 @@ class OpenSale(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SaleBy(PartRow):
-    """Under a holder and a share: its one open sale or drag-along. So no founder floods the investors with slices."""
+    """A holder's single open sale or drag-along of a share. The limit keeps a founder from flooding investors with
+    slices.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 46
@@ -165,7 +167,7 @@ class SaleBy(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SaleTo(PartRow):
-    """Under a buyer's account and a sale that has not ended."""
+    """The index of open sales by the buyer's account."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 47
@@ -210,7 +212,9 @@ def put_sale(books: Books, identifier: bytes, row: SaleRow) -> None:
 
 
 def participant_id(identifier: bytes, row: SaleRow, holder: bytes, side: Side) -> bytes:
-    """A holder takes part once. Only in a drag-along may the buyer be on both sides."""
+    """Return a participant's identifier. A holder takes part once, except that a drag-along's buyer may be on both
+    sides.
+    """
     return object_id(AcceptSale.code, identifier, holder + bytes((side,)) * row.is_drag)
 
 
@@ -234,7 +238,7 @@ def rank_of(quantity: int, weight: int) -> bytes:
 
 
 def value_of(books: Books, row: SaleRow, quantity: int, *, rounds_up: bool = False) -> int:
-    """Return the price of so many smallest units of the share, in smallest units of the money."""
+    """Return the price of a quantity of the share, both in smallest units."""
     scale: int = 10 ** (PRICE_DECIMALS + require_asset(books, row.asset).decimals)
     exact: int = quantity * row.price * 10 ** require_asset(books, row.money).decimals
     return (exact + (scale - 1) * rounds_up) // scale
@@ -281,5 +285,5 @@ def free_reserve(
 
 
 def ending(row: SaleRow, place: BlockContext, outcome: Outcome, note: str = "") -> SaleRow:
-    """Return a sale whose scheduled task releases all reserves next."""
+    """Return a sale in the phase RELEASING with this outcome, so that its next task releases all reserves."""
     return replace(row, phase=Phase.RELEASING, due_ms=place.time_ms, outcome=outcome, note=note or row.note)

@@ -110,7 +110,7 @@ def _require_may_buy(books: Books, place: BlockContext, row: SaleRow, account: b
 
 
 def _investor_weight(books: Books, row: SaleRow, account: bytes) -> int:
-    """Return the shares by which an investor's account takes part."""
+    """Return the shares that an investor's account holds, which are its weight in the allotment."""
     restriction, holder = restriction_of(books, row.asset), holder_of(books, account)
     if holder == row.company or (restriction is not None and holder in restriction.terms.founders):
         raise Refused(Reason.NO_SUCH_RIGHT, "founders and the company are no investors")

@@ -41,7 +41,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 MAX_HOLDINGS: Final = 10_000
-"""The holdings of a share at the beginning of its restrictions. Each of them is read."""
+"""The limit on a share's holdings when its restrictions begin, since each of them is read."""
 
 
 def _require(fits: object, what: str) -> None:
@@ -62,7 +62,7 @@ class _ChangeOfTerms:
     def _require_consent(
         self, books: Books, operation: RestrictTransfers | LiftRestrictions, place: BlockContext
     ) -> RestrictionRow | None:
-        """Return the present terms, if the company and enough representatives replace this version of them."""
+        """Return the present terms. Refuse unless the company and enough representatives signed for this version."""
         issuer = require_asset(books, operation.asset).issuer
         permissions.require(books, place, operation.by, operation.code, asset=operation.asset)
         if not same_party(books, operation.by, issuer):

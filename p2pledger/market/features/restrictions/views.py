@@ -37,7 +37,7 @@ from p2pledger.primitives.text.rates import NO_RATE, rate_text
 
 PAGE: Final = 250
 _MAX_SALES: Final = 200
-"""The sales of each share and phase, and those to each account, that tasks consider."""
+"""The limit on sales that tasks consider, for each share and phase and for each buyer's account."""
 
 
 def restrictions(read: Reading, fields: Fields) -> Restrictions:

@@ -1,4 +1,4 @@
-"""Retires settlement instructions. It stands here because netting, which follows settlement, also needs them.
+"""Retires settlement instructions. It is in this feature because netting, which builds on settlement, also needs them.
 
 Both halves of a pair leave together, with their legs and affirmations, once nothing needs them:
 
@@ -50,7 +50,7 @@ from p2pledger.primitives.market.fails import part_id
 
 CORE_ROW_COST: Final = 2
 MAX_CYCLES: Final = 8
-"""The cycles in which an instruction is sought. If more could list it, it waits until they have retired."""
+"""The limit on cycles searched for an instruction. If more could list it, it waits until they have retired."""
 _MAX_CORE_LEGS: Final = 16
 _BATCH: Final = 256
 _MAX_PARTS_ALONG: Final = 16
@@ -68,7 +68,7 @@ def _finished_ms(books: Books, key: bytes, row: InstructionRow) -> int | None:
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> int:
-    """Return the cost in the sweep's own units: a row that the core deletes costs less than one in Python."""
+    """Retire an instruction. Return the cost in the sweep's units, in which a row costs less in the core."""
     if not row.is_principal:
         return CORE_ROW_COST * _delete_rows(books, LegRow, key, _BATCH)
     pieces, original = books.row(Pieces, Pieces.key(key)), books.row(PieceOf, PieceOf.key(key))
@@ -103,7 +103,7 @@ def _has_claims(books: Books, key: bytes, row: InstructionRow) -> bool:
 
 
 def _is_in_cycle(books: Books, key: bytes, row: InstructionRow) -> bool:
-    """Return whether a cycle may list the instruction. None that opened after its end does."""
+    """Return whether a netting cycle may list the instruction. A cycle that opened after it ended cannot."""
     finished_ms = row.final.time_ms
     if not finished_ms:
         sighting = books.row(Sighting, sighting_key(row.table, key, row.encode()))
@@ -171,7 +171,7 @@ def _unmarked_ms(books: Books, key: bytes, row: Pieces) -> int | None:
 
 
 def _mark_pieces(books: Books, place: BlockContext, key: bytes, row: Pieces) -> int:
-    """Name their original in the next pieces of an instruction. This pass reaches them before they can retire."""
+    """Link an instruction's next parts and allocations to it. This pass reaches them before they can retire."""
     original, numbers = key[1:33], range(1, row.parts + row.allocations + 1)
     batch = numbers[bisect_left(numbers, True, key=lambda number: _is_unmarked(books, original, number)) :][:_BATCH]
     for number in batch:

@@ -31,7 +31,7 @@ class Sweep(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Sighting(PartRow):
-    """Under the hash of a finished row that has no time of its own: the row, and when the sweep first saw it."""
+    """A finished row that has no finish time of its own, and when the sweep first saw it. The key is the row's hash."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 63
@@ -59,7 +59,7 @@ class RetiredRoot(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Remnant(PartRow):
-    """Under a retired instruction of which legs, affirmations or successors are left.
+    """Marks a retired instruction whose legs, affirmations or successors are still in the state.
 
     The successors are its first ``pieces`` parts and allocations, and its ``sides`` with a central counterparty.
     """
@@ -79,5 +79,5 @@ def leaf_of(table: int, key: bytes, value: bytes) -> bytes:
 
 
 def sighting_key(table: int, key: bytes, value: bytes) -> bytes:
-    """A row that changes is sighted anew."""
+    """Return the key of a row's ``Sighting``. It covers the value, so a row that changes counts as newly seen."""
     return Sighting.key(sha256(leaf_of(table, key, value)).digest())

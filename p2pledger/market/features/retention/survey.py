@@ -40,7 +40,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 INTERVAL_DAYS: Final = 28
 LOOKBACK_DAYS: Final = 62
-"""So many days stay for new business: a rate may be fixed 31 business days before its reset."""
+"""The days of old records kept for new business: a rate may be fixed 31 business days before its reset."""
 _MAX_SUBJECTS: Final = 256
 _PIECE: Final = 256
 
@@ -125,4 +125,4 @@ def _read(books: Books, place: BlockContext, survey: Survey) -> tuple[Survey, in
 
 
 SURVEY: Final = Retention(Horizon, _due_ms, _advance)
-"""The horizon's row never retires. It gives the survey a pass, and tells it how many days have gone by."""
+"""Runs the survey as a pass of the sweep. Its ``Horizon`` row never retires, and tells how many days have passed."""

@@ -23,7 +23,7 @@ def _number(key: bytes) -> int:
 
 
 def check_reserves(version: Readable) -> Iterator[str]:
-    """The notes of the current period, with the issues and redemptions since, equal the locked money."""
+    """Check that the current period's notes, with the issues and redemptions since, equal the locked reserve."""
     books = Books(version)
     for key, row in books.rows(Scheme):
         scheme = key[1:33]
@@ -47,7 +47,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, entry: NoteEntry) -> 
 
 
 def _dismissed_ms(books: Books, key: bytes, mintette: MintetteRow) -> int | None:
-    """A mintette's row retires after the end of its scheme."""
+    """Return when a mintette's row is finished: None until its scheme has ended."""
     row = books.row(Scheme, Scheme.key(key[1:33]))
     return 0 if row is not None and not row.mintettes else None
 

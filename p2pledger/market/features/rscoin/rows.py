@@ -14,7 +14,7 @@ FLOW_MODULUS: Final = 2**64
 
 @dataclass(frozen=True, slots=True)
 class Scheme(PartRow):
-    """By scheme: the current period.
+    """Keyed by scheme: the current period.
 
     ``total`` is the sum of the notes under ``roots``, which reflect the first ``included`` of all ``entries``. ``flow``
     is the sum of all issues less all redemptions, modulo 2^64, and ``included_flow`` that of the included ones. Their
@@ -48,7 +48,7 @@ class Scheme(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class NoteEntry(PartRow):
-    """By scheme and number: an issue or a redemption, with the scheme's flow after it."""
+    """Keyed by scheme and number: an issue or a redemption, with the scheme's flow after it."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 101
@@ -62,7 +62,7 @@ class NoteEntry(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RedeemedNote(PartRow):
-    """By scheme and note: the entry that redeemed it. It retires with that entry, when no root has the note."""
+    """Keyed by scheme and note: the entry that redeemed it. It retires with that entry, when no root has the note."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 102
@@ -72,7 +72,7 @@ class RedeemedNote(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class MintetteRow(PartRow):
-    """By scheme and key: a mintette that the bank has named, and the offence for which it was expelled, if any."""
+    """A mintette that the bank has named, by scheme and key, and the offence for which it was expelled, if any."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 103
@@ -85,5 +85,5 @@ def entry_key(scheme: bytes, number: int) -> bytes:
 
 
 def reserve_spot(scheme: bytes) -> Spot:
-    """The reserve is paid in: the holders' claims precede any regulatory order against the bank."""
+    """Return the spot of the reserve. It is paid in, so holders' claims precede any regulatory order on the bank."""
     return Spot(Bucket.PAID_IN, scheme)

@@ -52,7 +52,7 @@ _DECISIONS_KEPT: Final = 12
 
 
 class Finding(IntEnum):
-    """What a period came to."""
+    """The conclusion drawn from one period."""
 
     TOO_FEW_ATTESTED = 0
     SLOW = 1
@@ -63,7 +63,7 @@ class Finding(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class DecisionRow(PartRow):
-    """By height: how one of the last periods ended."""
+    """Keyed by height: how one of the last periods ended."""
 
     table: ClassVar[Table] = Table.CAPACITY
     kind: ClassVar[int] = 3
@@ -101,13 +101,15 @@ class AttestLatencyRule:
 
 
 def attestations(books: Books, place: BlockContext) -> list[tuple[Validator, int]]:
-    """Each validator with the latency that it has attested; 0 if it has not."""
+    """Return each validator with the latency that it has attested; 0 if it has not."""
     seats = books.validators_in_force(place.spec.epoch_of(place.height)).members
     return [(seat, (books.row(Attested, Attested.key(seat.key)) or Attested(0)).latency_ms) for seat in seats]
 
 
 def weighted_median(attested: Sequence[tuple[int, int]]) -> int:
-    """Of (latency, weight) for every validator, where 0 is a missing latency. 0 if more than f are missing.
+    """Return the weighted median of (latency, weight) pairs, or 0 if more than f of the weight has not attested.
+
+    There is a pair for every validator, in which a latency of 0 means none.
 
     Between two middle values the higher one counts.
     """
@@ -120,7 +122,7 @@ def weighted_median(attested: Sequence[tuple[int, int]]) -> int:
 
 
 def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: int) -> tuple[Finding, int]:
-    """What a period with this median came to, and the next ``block_bytes``."""
+    """Return the finding for a period with this median latency, and the next ``block_bytes``."""
     if not latency_ms:
         return Finding.TOO_FEW_ATTESTED, size_bytes
     if latency_ms > terms.latency_objective_ms + terms.latency_band_ms:
@@ -133,7 +135,7 @@ def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: in
 
 
 def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size_bytes: int, work: int) -> None:
-    """At the end of a block: counts it, and ends the period if its time is over."""
+    """Count a block at its end, and end the period if its time is over."""
     before = in_force(parent)
     if not before[1].elastic and branch.get(Table.PARAMETERS, KEYS["elastic"]) is None:
         return
@@ -143,7 +145,7 @@ def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size
     books, limits = Books(branch), limits_under(*before)
     old, fresh = period_of(books), Period(place.height, place.time_ms)
     if not old.height or terms != before[1] or limits_under(parameters, terms) != limits:
-        # A vote has changed the capacity, so what was measured says nothing any more.
+        # A vote has changed the capacity, so the measurements so far are obsolete.
         _begin(books, fresh if terms.elastic else None)
     else:
         percent = limits.fullness_percent(size_bytes, work)

@@ -28,7 +28,7 @@ _EVIDENCE_OF: Final = {
     "dpos": EvidenceKind.SEALS,
     "poa": EvidenceKind.SEALS,
 }
-"""engine -> what its members can contradict themselves with."""
+"""The kind of equivocation evidence that each engine accepts."""
 
 
 class SetValidatorsRule:
@@ -108,7 +108,7 @@ class ReportRule:
 
 
 def _is_member(books: Books, engine: str, key: bytes) -> bool:
-    """Whether a key is a delegate that somebody votes for, or an authority: strangers' seals concern nobody."""
+    """Return whether a key is a delegate with stake, or an authority. Equivocation by other keys is irrelevant."""
     if engine == "dpos":
         return books.staked(key) != Staked()
     return books.validators_in_force(0).signer_of(key) is not None

@@ -80,7 +80,10 @@ def _remember_withdrawal(books: Books, place: BlockContext, stake: bytes, amount
 
 
 def _require_remaining_stake(books: Books, stake: Stake) -> None:
-    """Refuse if the rest would hardly ever win a slot. Only a block can lower the difficulty, or add a stake."""
+    """Refuse a withdrawal if the remaining stake would hardly ever win a slot.
+
+    The chain would stall, because only a block can lower the difficulty or add a stake.
+    """
     if (total := stake_total(books)) is None:
         return
     if not total.is_complete:
