@@ -57,7 +57,7 @@ _WEEKDAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Sat
 
 
 def weekday_of(day: int) -> int:
-    """0 = Monday."""
+    """Return a day's weekday, with Monday as 0."""
     return (day + _FIRST_WEEKDAY) % 7
 
 
@@ -79,7 +79,7 @@ class ClosedDay(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CalendarRow(TableRow):
-    """CALENDARS: the fields of ``set_calendar``, who made it, and how often it was changed (``version``, from 1).
+    """CALENDARS: the fields of ``set_calendar``, its creator, and its ``version``, which counts changes from 1.
 
     ``closed_days`` are those of ``close_day``. All lists of days ascend.
     """
@@ -103,13 +103,13 @@ class CalendarRow(TableRow):
 
     @property
     def title(self) -> str:
-        """What refusals name as the rule."""
+        """The calendar's name as refusals give it."""
         return f"calendar {self.name}" if self.name else "no calendar"
 
     # Days
 
     def is_business_day(self, day: int) -> bool:
-        # Every instruction asks this of some thirty days, and most calendars have few lists.
+        # Every instruction calls this for some thirty days, and most calendars have few lists.
         if (day + _FIRST_WEEKDAY) % 7 in self.weekend and not (self.working_days and _is_among(day, self.working_days)):
             return False
         if self.holidays and _is_among(day, self.holidays):
@@ -117,28 +117,31 @@ class CalendarRow(TableRow):
         return not self.closed_days or self.closed_day(day) is None
 
     def closed_day(self, day: int) -> ClosedDay | None:
-        """The day, if it was closed at short notice."""
+        """Return the closure of a day, or None if it was not closed at short notice."""
         for closed in self.closed_days:
             if closed.day == day:
                 return closed
         return None
 
     def business_day_from(self, day: int) -> int:
-        """The day itself where it is a business day, else the next one. A week has one, so there is one."""
+        """Return the first business day on or after this day. Every calendar has one each week."""
         while not self.is_business_day(day):
             day += 1
         return day
 
     def business_days_after(self, day: int, count: int) -> int:
-        """The business day ``count`` business days after a day; 0: as ``business_day_from``."""
+        """Return the business day ``count`` business days after a day; for 0, as ``business_day_from``."""
         day = self.business_day_from(day)
         for _ in range(count):
             day = self.business_day_from(day + 1)
         return day
 
     def moved_on(self, day: int, before: str = "") -> tuple[int, str]:
-        """(the next business day, ``before`` and which closed days lie between) for a day that was closed; else the day
-        itself. Whoever was moved again and again names the first closed days, as many as there is room for."""
+        """Return the day to which business moves from ``day``, and a text that lists the closed days.
+
+        If the day was closed at short notice, that is the next business day, with the skipped closures appended to the
+        text ``before`` as far as there is room. Otherwise both are returned unchanged.
+        """
         if self.closed_day(day) is None:
             return day, before
         following = self.business_day_from(day)
@@ -149,7 +152,7 @@ class CalendarRow(TableRow):
         return following, before
 
     def next_open(self, day: int, time_ms: int) -> str:
-        """What refusals name as the rule, with the first day from this one on that can still be taken."""
+        """Return a refusal's rule text, which names the first day from ``day`` on that is still open for business."""
         day = self.business_day_from(max(day, self.day_of(time_ms)))
         if time_ms > self.cut_off_ms(day):
             day = self.business_day_from(day + 1)
@@ -164,7 +167,7 @@ class CalendarRow(TableRow):
         return self.half_days[at] if at < len(self.half_days) and self.half_days[at].day == day else None
 
     def minutes_of(self, day: int) -> tuple[int, int]:
-        """(settlement, cut-off): minutes of this day."""
+        """Return a day's settlement time and cut-off, as minutes of the day."""
         half = self._half_day(day)
         if half is None:
             return self.settlement_minute, self.cut_off_minute
@@ -177,7 +180,7 @@ class CalendarRow(TableRow):
         return settlement, half.cut_off_minute
 
     def day_of(self, time_ms: int) -> int:
-        """The local day."""
+        """Return the local day of a block time."""
         offset = self.utc_offset
         for change in self.offset_changes:
             if time_ms < change.time_ms:
@@ -186,7 +189,7 @@ class CalendarRow(TableRow):
         return (time_ms // 1_000 + (offset - NO_OFFSET) * 60) // 86_400
 
     def time_ms(self, day: int, minute: int) -> int:
-        """The time at which a minute of a local day begins; never below 0, the beginning of time."""
+        """Return the block time at which a minute of a local day begins, but never less than 0."""
         wall_ms = day * DAY_MS + (minute + NO_OFFSET) * 60_000
         offset = self.utc_offset
         for change in self.offset_changes:
@@ -201,18 +204,18 @@ class CalendarRow(TableRow):
         return self.time_ms(day, self.opening_minute)
 
     def cut_off_ms(self, day: int) -> int:
-        """The last ms of a day that is in time: the end of the cut-off's second, or of the day."""
+        """Return the last millisecond that meets a day's cut-off: the end of the cut-off's second, or of the day."""
         cut_off = self.minutes_of(day)[1]
         if cut_off == _DAY_MINUTES:
             return self.time_ms(day, _DAY_MINUTES) - 1
         return self.time_ms(day, cut_off) + 999
 
     def settlement_ms(self, day: int) -> int:
-        """When what is due on a day is settled."""
+        """Return the settlement time of a day."""
         return self.time_ms(day, self.minutes_of(day)[0])
 
     def next_settlement_ms(self, day: int, time_ms: int) -> int:
-        """The first settlement time that is not before ``time_ms``, on a business day that is not before ``day``."""
+        """Return the first settlement time at or after ``time_ms``, on a business day on or after ``day``."""
         day = self.business_day_from(max(day, self.day_of(time_ms)))
         while self.settlement_ms(day) < time_ms:
             day = self.business_day_from(day + 1)
@@ -220,24 +223,24 @@ class CalendarRow(TableRow):
 
 
 def _is_among(day: int, days: Sequence[int]) -> bool:
-    """``days`` ascend."""
+    """Return whether a day is in the ascending list ``days``."""
     at = bisect_left(days, day)
     return at < len(days) and days[at] == day
 
 
 NO_CALENDAR: Final = CalendarRow(bytes(32), "", 0, NO_OFFSET, (), (), 0, _DAY_MINUTES, 0, Lateness.REFUSE)
 
-# One calendar may have thousands of days, and each of the instructions of its market asks it.
+# A calendar may have thousands of days, and every instruction of its market reads it.
 _calendar_of: Final = lru_cache(maxsize=64)(CalendarRow.decode)
 
 
 def calendar_key(name: str) -> bytes:
-    """16 bytes: the name, filled up with zeros."""
+    """Return a calendar's key: its name, padded with zeros to 16 bytes."""
     return name.encode().ljust(16, b"\0")
 
 
 def require_calendar(books: Books, name: str) -> CalendarRow:
-    """The calendar of this name, ``NO_CALENDAR`` for the empty one; ``unknown_calendar`` where there is none."""
+    """Return a calendar by name (``NO_CALENDAR`` for the empty one), or refuse with ``unknown_calendar``."""
     if not name:
         return NO_CALENDAR
     row = books.read(Table.CALENDARS, calendar_key(name))

@@ -39,7 +39,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _SERIAL: Final = re.compile(r"[0-9]+\Z")
 _CERTIFIED_BY_RULE: Final = frozenset({ExerciseOptions.code, IssueImported.code})
-"""These create shares whose certificates exist already."""
+"""The operations that create shares whose certificates exist already."""
 _NOTES: Final = {
     Cause.ORDER: "regulatory order",
     Cause.ARRIVAL: "from another register",
@@ -49,7 +49,8 @@ _NOTES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class CompanyRow(PartRow):
-    """By the issuer's account. A company is *live* from its first own entry on, and imports no history then.
+    """A company, by its issuer's account. It is *live* from its first entry that was not imported, and then imports no
+    more history.
 
     ``serial``: the highest number in a certificate's label. ``digest``: of the ``imported`` entries.
     """
@@ -70,7 +71,7 @@ class CompanyRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClassRow(PartRow):
-    """By asset: the terms, and the sums of its ``HolderRow`` rows.
+    """Keyed by asset: the terms, and the sums of its ``HolderRow`` rows.
 
     ``max_grant`` and ``max_price`` bound those of its grants, so that a split can be checked without reading them.
     ``cursor``: the last holding that the first certification has reached, while ``is_certifying``.
@@ -92,7 +93,7 @@ class ClassRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class HolderRow(PartRow):
-    """By asset and account: the live certificates as (label, quantity), oldest first, and the options."""
+    """Keyed by asset and account: the live certificates as (label, quantity), oldest first, and the options."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 72
@@ -108,7 +109,7 @@ class HolderRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class CertificateRow(PartRow):
-    """By ``label_id``. ``ended_ms`` is the ledger's time of its end, and 0 while it is live."""
+    """A share certificate, by ``label_id``. ``ended_ms`` is the block time of its end, and 0 while it is live."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 73
@@ -126,7 +127,7 @@ class CertificateRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class EntryRow(PartRow):
-    """By ``entry_key``: an encoded event, its date, and when the ledger recorded it."""
+    """Keyed by ``entry_key``: an encoded event, its date, and when the ledger recorded it."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 74
@@ -138,7 +139,7 @@ class EntryRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Journal:
-    """Where and when an event happens: the books, the company, the event's date and the block's time."""
+    """The context of a cap table event: the books, the company, the event's date and the block's time."""
 
     books: Books
     company: bytes
@@ -186,14 +187,16 @@ class Journal:
 
 @dataclass(frozen=True, slots=True)
 class GrantOfClass(PartRow):
-    """By asset and ``grant_id``: a grant with outstanding options."""
+    """Keyed by asset and ``grant_id``: a grant with outstanding options."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 77
 
 
 def entry_key(company: bytes, number: int) -> bytes:
-    """The last byte keeps the number whole in the name by which the index finds a retired row."""
+    """Return a journal entry's key. The last byte keeps the number's trailing zeros in the name by which the index
+    finds a retired row.
+    """
     return EntryRow.key(company, number.to_bytes(8, "big"), b"\1")
 
 
@@ -226,7 +229,7 @@ def serial_of(label: str) -> int:
 
 
 def apply_certificates(journal: Journal, event: Certificates, *, is_unissued: bool = False) -> None:
-    """End and issue certificates. ``is_unissued``: no units stand behind them yet. Refuses with ``bad_history``."""
+    """End and issue certificates, or refuse with ``bad_history``. ``is_unissued``: no units back them yet."""
     books, changed = journal.books, dict[tuple[bytes, bytes], dict[str, int]]()
 
     def held_by(terms: NewCertificate) -> dict[str, int]:
@@ -288,7 +291,7 @@ def _require_balanced(event: Certificates, ended: dict[str, NewCertificate]) -> 
 def certify(
     journal: Journal, occasion: Occasion, ended: Iterable[str], issued: Sequence[NewCertificate], note: str = ""
 ) -> None:
-    """Apply and append an event of the ledger's own. It gives the new certificates their labels."""
+    """Apply and journal a change of certificates that the ledger makes itself, and label the new certificates."""
     labelled = tuple(
         replace(each, label=f"{journal.share_class(each.asset).terms.prefix}-{serial}")
         for serial, each in enumerate(issued, journal.row.serial + 1)
@@ -299,7 +302,7 @@ def certify(
 
 
 def make_room(journal: Journal, asset: bytes, account: bytes, more: int = 1) -> None:
-    """Consolidate the newest certificates of a holding until it can take so many more."""
+    """Consolidate the newest certificates of a holding until it has room for ``more``."""
     while len(held := journal.holder(asset, account).certificates) + more > MAX_CERTIFICATES:
         newer = dict(held[-MAX_CERTIFICATES // 2 :])
         merged = NewCertificate("", asset, account, sum(newer.values()))
@@ -327,7 +330,7 @@ def pass_title(
 
 
 def reconcile(journal: Journal, asset: bytes, account: bytes, units: int, note: str = "opening holding") -> None:
-    """Issue or cancel certificates until they state that an account holds so many units."""
+    """Issue or cancel certificates until they add up to the account's ``units``."""
     row = journal.holder(asset, account)
     if lacking := units + row.unissued - row.shares:
         source, target = (None, account) if lacking > 0 else (account, None)

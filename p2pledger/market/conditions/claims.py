@@ -35,7 +35,7 @@ COUNTRY: Final = "country"
 
 @dataclass(frozen=True, slots=True)
 class Claim(TableRow):
-    """CLAIMS: what an issuer says about a subject in one topic, since and up to when (0: without end)."""
+    """CLAIMS: an issuer's claim about a subject on one topic, with its start and its expiry (0 for none)."""
 
     table: ClassVar[Table] = Table.CLAIMS
 
@@ -46,7 +46,7 @@ class Claim(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Trusted(TableRow):
-    """TRUSTED: whose claims about a topic count, and who said so. Without a row they count nothing."""
+    """TRUSTED: an issuer whose claims on a topic count, and who granted that trust. Other claims are ignored."""
 
     table: ClassVar[Table] = Table.TRUSTED
 
@@ -68,14 +68,14 @@ class HolderRules(TableRow):
 
 
 def topic_key(topic: str) -> bytes:
-    """The topic in UTF-8, filled up with zero bytes to 16."""
+    """Return a topic in UTF-8, padded with zeros to 16 bytes."""
     data = topic.encode()
     assert len(data) <= 16, "a topic is too long"
     return data.ljust(16, b"\0")
 
 
 def claim_of(books: Books, place: BlockContext, subject: bytes, topic: str) -> Claim | None:
-    """The claim about a topic that counts at the time of the block; the first by issuer, where several do."""
+    """Return a subject's valid claim on a topic at the block's time; of several, the first by issuer."""
     key = topic_key(topic)
     for row_key, row in books.rows(Claim, subject + key):
         if holds_until(row.until_ms, place.time_ms) and books.row(Trusted, key + row_key[48:]) is not None:
@@ -84,7 +84,7 @@ def claim_of(books: Books, place: BlockContext, subject: bytes, topic: str) -> C
 
 
 def country_of(books: Books, place: BlockContext, party: bytes) -> str:
-    """Where a party is from: by a claim that counts, else as it was registered; empty where nobody knows."""
+    """Return a party's country from a valid claim, or else from its registration; empty if it is unknown."""
     claim = claim_of(books, place, party, COUNTRY)
     if claim is not None:
         return claim.value
@@ -93,15 +93,15 @@ def country_of(books: Books, place: BlockContext, party: bytes) -> str:
 
 
 def rule_name(asset: bytes, condition: str = "") -> str:
-    """How refusals name the rules about who holds an asset, and which of their conditions failed."""
+    """Return the rule name for a refusal under an asset's holder rules, with the condition that failed."""
     return f"holder rule of {asset_text(asset)}{f': {condition}' if condition else ''}"
 
 
 def judge(books: Books, place: BlockContext, asset: bytes, party: bytes) -> None:
-    """Whether a party (or an account of nobody) may come to hold an asset; ``ineligible``, naming the condition.
+    """Refuse with ``ineligible``, naming the condition, unless a party or ownerless account may acquire an asset.
 
-    A topic that is refused also shuts out accounts of nobody. The issuer of the asset always may. Numbers of holders
-    and shares are judged in ``holders.py``.
+    A rule that refuses a topic also excludes accounts without a party. The asset's issuer is always eligible.
+    ``holders.py`` checks the limits on the number of holders and on their shares.
     """
     rules = books.row(HolderRules, asset)
     if rules is None or holder_of(books, require_asset(books, asset).issuer) == party:
@@ -109,7 +109,7 @@ def judge(books: Books, place: BlockContext, asset: bytes, party: bytes) -> None
     for topic in rules.required:
         if claim_of(books, place, party, topic) is None:
             raise Refused(Reason.INELIGIBLE, rule=rule_name(asset, topic))
-    # Of whom nobody knows who he is, nobody can know that he is not under sanctions: a fresh account is no way around.
+    # An account without a party cannot be checked for sanctions, so a fresh account is no way around the rule.
     is_known = party_of(books, party) is not None
     for topic in rules.refused:
         if not is_known or claim_of(books, place, party, topic) is not None:

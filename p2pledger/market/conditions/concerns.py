@@ -22,7 +22,7 @@ RULED_ACCOUNT: Final = BY_ASSET | int(AccountFlag.OMNIBUS | AccountFlag.TRUST_LI
 RULED_ASSET: Final = int(AssetFlag.HOLDERS | AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
 """The flags under which the core still moves units."""
 WATCHED_ASSET: Final = int(AssetFlag.CLOSED | AssetFlag.RESTRICTED | AssetFlag.CERTIFICATED)
-"""Under these the core does not even enter an instruction."""
+"""The flags under which the core does not even enter an instruction."""
 
 
 def account_flags(books: Books, *accounts: bytes) -> int:
@@ -55,7 +55,7 @@ def _is_ordered(books: Books, asset: bytes, account: bytes) -> bool:
 
 
 def _is_indebted(books: Books, asset: bytes, account: bytes) -> bool:
-    """A debt that is not due yet has no sum, but a queue, which a receipt wakes."""
+    """Return whether an account has debts in an asset. One that is not due yet has a queue but no sum."""
     if books.row(Payable, Payable.key(account, asset)) is not None:
         return True
     return books.row(Collection, Collection.key(collection_id(account, asset))) is not None

@@ -74,13 +74,13 @@ __all__ = [
 
 
 class ActionStatus(IntEnum):
-    """Where a corporate action stands. The numbers stand in rows."""
+    """A corporate action's status. The numbers are stored in rows."""
 
     ANNOUNCED = 0
     RECORDING = 1
-    """its record date has ended, and the holders are being written down"""
+    """Its record date has ended, and the holders are being recorded."""
     RECORDED = 2
-    """it is known what each holder gets; it waits for the payment day, or for the issuer's money"""
+    """Each holder's entitlement is known. It waits for the payment date, or for the issuer's money."""
     PAYING = 3
     PAID = 4
     WITHDRAWN = 5
@@ -88,11 +88,11 @@ class ActionStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ActionRow(PartRow):
-    """A corporate action under its identifier, and how far it has come. It is kept when it has ended.
+    """A corporate action and its progress, by identifier. The row stays after the action has ended.
 
-    ``record_ms`` is the first moment after the record date, ``pay_ms`` when it is paid, ``ex_ms`` the first moment of
-    the ex day. ``holders`` counts those who are written down and not paid yet, ``due`` is what all get together.
-    ``ended_ms`` is 0 until it is paid or withdrawn.
+    ``record_ms`` is the first moment after the record date, ``pay_ms`` the payment time, and ``ex_ms`` the first moment
+    of the ex date. ``holders`` counts the holders that are recorded and not paid yet, and ``due`` is the total of all
+    entitlements. ``ended_ms`` is 0 until it is paid or withdrawn.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -104,16 +104,16 @@ class ActionRow(PartRow):
     ex_ms: int
     status: ActionStatus = ActionStatus.ANNOUNCED
     recorded_to: bytes = b""
-    """The account up to which all holders are written down; 32 times 255 when all are."""
+    """The account up to which all holders are recorded; 32 bytes of 0xff once all are."""
     holders: int = 0
     due: int = 0
     paid_in: int = 0
     paid: int = 0
     ended_ms: int = 0
     paid_to: bytes = b""
-    """The account up to which all holders are paid. In an omnibus account both marks go on with the customer."""
+    """The account up to which all holders are paid. Within an omnibus account, both cursors also name the customer."""
     is_drawn: Annotated[bool, since(4)] = False
-    """Whether the ledger takes what is missing from the issuer's free money."""
+    """Whether the ledger draws missing funding from the issuer's free money."""
     total: Annotated[bytes, since(5)] = b""
     """The sum of all entitlements (big-endian) if the action pays pro rata; otherwise empty."""
     served: Annotated[bytes, since(5)] = b""
@@ -133,18 +133,18 @@ class ActionRow(PartRow):
         return income - income * self.paid_in // self.total_due if self.total else 0
 
     def is_recorded_by(self, time_ms: int) -> bool:
-        """Whether its record date had ended at this time."""
+        """Return whether its record date had ended at this time."""
         return self.status is not ActionStatus.ANNOUNCED and time_ms >= self.record_ms
 
     @property
     def missing(self) -> int:
-        """What the issuer has still to pay in, as far as it is known."""
+        """The amount that the issuer has yet to pay in, as far as it is known."""
         return max(0, self.due - self.paid_in)
 
 
 @dataclass(frozen=True, slots=True)
 class ActionOf(PartRow):
-    """Under an asset and a corporate action of it: its key says all."""
+    """The index of corporate actions by asset. The key holds all its data."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 2
@@ -152,7 +152,7 @@ class ActionOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecordDay(PartRow):
-    """Under the end of a record date (8 bytes) that is still to come, and the corporate action: its key says all."""
+    """The timer of a coming record date, by its end (8 bytes) and its corporate action. The key holds all its data."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 3
@@ -160,8 +160,9 @@ class RecordDay(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenAction(PartRow):
-    """Under an asset and a corporate action, until that is withdrawn, or 20 business days after it was
-    paid: its key says all. An asset has few."""
+    """The index of open corporate actions by asset. An action stays open until it is withdrawn, or for 20 business days
+    after it was paid, so an asset has few.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 4
@@ -169,12 +170,12 @@ class OpenAction(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entitled(PartRow):
-    """Under a corporate action and an account: for how many units this is due the income, and what it has got of that.
-    At first these are the units that it held when the record date ended; market claims pass on both.
+    """A holder of record, by corporate action and account: the units on which it is entitled, and the income received.
+    At first these are its units at the end of the record date; market claims transfer both figures.
 
-    Under the first 16 bytes of a ``customer`` as well: his share of these units. ``for_customers`` is what all
-    customers of an account get of its money. It stops at 64 bits; ``wide_for_customers`` then gets the exact sum, in
-    big-endian bytes, before the payment.
+    If the key also has the first 16 bytes of a ``customer``, the row has that customer's share. ``for_customers`` is
+    the total for all customers of an account. It is capped at 64 bits; ``wide_for_customers`` then gets the exact sum,
+    in big-endian bytes, before the payment.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -189,7 +190,7 @@ class Entitled(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClaimDays(PartRow):
-    """Under an asset with open corporate actions: which trades may bring market claims if they settle now.
+    """Keyed by an asset with open corporate actions: which trades may bring market claims if they settle now.
 
     Those due before ``due_before``, those made before ``made_before``, and those made from ``made_from`` on. The core
     reads it (``native/market/settlement.c``).
@@ -205,9 +206,11 @@ class ClaimDays(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class MarketClaim(PartRow):
-    """Under an instruction that has settled, the number of its leg (4 bytes), and a corporate action: who passes on the
-    income of how many units to whom. Gone when that is done, or over. A claim on units that are owed has the
-    obligation in place of the instruction."""
+    """A market claim: a debtor must pass the income of some units on to a creditor.
+
+    The key is a settled instruction, its leg's number (4 bytes) and a corporate action. A claim on owed units has the
+    obligation in place of the instruction. The row is deleted when the claim is paid or lapses.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 7
@@ -220,7 +223,7 @@ class MarketClaim(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClosedActions(PartRow):
-    """Under an asset: the part of its ``ClaimDays`` that stems from closed actions, and its closed redemption."""
+    """Keyed by an asset: the part of its ``ClaimDays`` that stems from closed actions, and its closed redemption."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 17
@@ -245,7 +248,7 @@ class Resumed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord(PartRow):
-    """Under an asset and an ``ActionRow`` that records its holders for a vote, from the end of the record date on.
+    """Marks an ``ActionRow`` that records an asset's holders for a vote, from the end of the record date on.
 
     Such an action has no ``OpenAction`` and no ``ActionOf``, so claims, repo income and views never meet it. Its
     identifier is 16 bytes of the vote's, then the asset. ``features/ballots/lifecycle.py`` creates and deletes it.
@@ -264,12 +267,12 @@ class PendingVote(PartRow):
 
 
 def actions_of(books: Books, asset: bytes) -> list[bytes]:
-    """The identifiers of all corporate actions that an asset ever had."""
+    """Return the identifiers of all corporate actions of an asset, including closed ones."""
     return [key[17:49] for key, _ in books.rows(ActionOf, ActionOf.prefix(asset))]
 
 
 def open_actions_of(books: Books, asset: bytes) -> list[bytes]:
-    """The identifiers of those that are open, as ``OpenAction`` says."""
+    """Return the identifiers of an asset's open corporate actions (see ``OpenAction``)."""
     return [key[17:49] for key, _ in books.rows(OpenAction, OpenAction.prefix(asset))]
 
 
@@ -285,7 +288,7 @@ def recordings_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow
 
 
 def require_action(books: Books, identifier: bytes, *, or_for_vote: bool = False) -> ActionRow:
-    """``unknown_action`` where there is none."""
+    """Return a corporate action, or refuse with ``unknown_action``."""
     row = books.row(ActionRow, ActionRow.key(identifier))
     if row is None or (row.is_for_vote and not or_for_vote):
         raise missing(books, identifier, Reason.UNKNOWN_ACTION)
@@ -342,7 +345,7 @@ def income_per_unit(terms: AnnounceAction) -> tuple[int, int]:
 
 
 def payable(terms: AnnounceAction, units: int) -> int:
-    """Return the entitlement of so many units, in the money's smallest unit. It is never negative."""
+    """Return the entitlement of ``units``, in the money's smallest unit. It is never negative."""
     above, below = income_per_unit(terms)
     if units * above <= 0:
         return 0
@@ -353,14 +356,14 @@ def payable(terms: AnnounceAction, units: int) -> int:
 
 
 def part_for(terms: AnnounceAction, share: int) -> int:
-    """What a customer gets of the money of an omnibus account. It is rounded down, so that the money is enough."""
+    """Return a customer's part of an omnibus account's income, rounded down so that the money suffices for all."""
     return payment_for(replace(terms, rounding=Rounding.DOWN), share)
 
 
 def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """(account, b"", units) of each holding, then (account, customer, share) of each share in it.
+    """Yield (account, b"", units) for each holding after ``mark``, each followed by (account, customer, share).
 
-    ``mark`` is account and customer of the last one that was seen; empty at first.
+    ``mark`` is the account and customer of the last item seen; empty at the start.
     """
     has_shares = not books.is_empty(Table.BENEFICIARIES)
 
@@ -384,9 +387,10 @@ def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
 
 
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
-    """Whether the income of what a trade moves now belongs to the other side than to the one that has it.
+    """Return whether a trade that settles at this time gives rise to a market claim on the action.
 
-    Before the record date has ended that is the buyer, since he will hold the units then; after it the seller.
+    The debtor is the buyer before the record date has ended, since it will be the holder of record, and the seller
+    afterwards.
     """
     terms, is_over = row.terms, row.is_recorded_by(time_ms)
     if not terms.kind.pays_income:  # The units themselves carry the claim.
@@ -398,7 +402,7 @@ def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> b
 
 
 def set_claim_days(books: Books, asset: bytes) -> None:
-    """Says anew for which trades of the asset ``brings_claim`` may be true: after one of its actions has changed."""
+    """Recompute an asset's ``ClaimDays`` and its flag CLAIMS, after one of its actions has changed."""
     past = books.row(ClosedActions, ClosedActions.key(asset))
     days = ClaimDays() if past is None else ClaimDays(past.due_before, past.made_before)
     identifiers = open_actions_of(books, asset)
@@ -434,8 +438,10 @@ def note_closed(books: Books, terms: AnnounceAction) -> None:
 def write_down(
     books: Books, identifier: bytes, row: ActionRow, account: bytes, units: int, customer: bytes = b""
 ) -> ActionRow:
-    """Writes what an account held, or a customer in it, unless that was done; the corporate action as it is then, for
-    the caller to put."""
+    """Record an account's units, or a customer's share, for an action, unless that was done before.
+
+    Return the updated action, for the caller to store.
+    """
     key = Entitled.key(identifier, account, customer[:16])
     if account + customer <= row.recorded_to or books.row(Entitled, key) is not None:
         return row
@@ -452,7 +458,7 @@ def write_down(
 
 
 def write_down_before(books: Books, asset: bytes, account: bytes, units: int, customer: bytes = b"") -> None:
-    """Writes what somebody had before a change, for each action of the asset whose holders are being written down."""
+    """Record a holder's units before they change, for each action of the asset whose holders are being recorded."""
     if not require_asset(books, asset).flags & AssetFlag.RECORDED.value:
         return
     for identifier, before in recordings_of(books, asset):

@@ -30,7 +30,7 @@ class LinkStatus(IntEnum):
 
 
 class TradeStatus(IntEnum):
-    """SETTLING and RETURNING are decided, and a scheduled task will move the units."""
+    """The status of a trade across ledgers. SETTLING and RETURNING are decided: a task will move the units."""
 
     EARMARKED = 0
     SETTLING = 1
@@ -41,7 +41,7 @@ class TradeStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class VoteRow(PartRow):
-    """Under a trade: this ledger's vote, and nothing else."""
+    """Keyed by a trade: this ledger's vote, and nothing else."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 0
@@ -51,7 +51,7 @@ class VoteRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint(PartRow):
-    """Under a foreign ledger: no trade with an earlier deadline awaits its vote, or ever will."""
+    """A checkpoint for a foreign ledger: no trade with an earlier deadline awaits that ledger's vote, or ever will."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 1
@@ -61,7 +61,7 @@ class Checkpoint(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LedgerLink(PartRow):
-    """Under a foreign ledger: the terms of its link, and the state of its light client. It is never deleted.
+    """Keyed by a foreign ledger: the terms of its link, and the state of its light client. It is never deleted.
 
     ``trusted_ms``     the start of the trust period: the last vote, or the time of the newest header
     ``set_epochs``     the first epoch of each stored ``ForeignSet``; the last one serves up to ``epoch``
@@ -96,7 +96,9 @@ class LedgerLink(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ForeignSet(PartRow):
-    """Under a foreign ledger and an epoch (8 bytes): its validators from then on, and when others were proved."""
+    """A foreign ledger's validators from an epoch on, by ledger and epoch (8 bytes), and when their successors were
+    proved.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 3
@@ -107,7 +109,7 @@ class ForeignSet(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ForeignHeaders(PartRow):
-    """Under a foreign ledger: the (height, identifier) of its highest verified headers, in order."""
+    """Keyed by a foreign ledger: the (height, identifier) of its highest verified headers, in order."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 4
@@ -117,7 +119,7 @@ class ForeignHeaders(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Earmarked(Formed):
-    """Units of one asset that are set aside for a leg, and what is reserved for them at the receiver.
+    """Units of one asset that are set aside for a leg, and their reservations against the receiver's limits.
 
     They have been there since ``since_ms``. ``trusted`` is their use of the receiver's trust limit.
     """
@@ -132,7 +134,8 @@ class Earmarked(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CrossTradeRow(PartRow):
-    """Under ``trade_key``: a trade that this ledger has earmarked. ``votes`` has one entry for each of the ``parts``.
+    """Keyed by ``trade_key``: a trade that this ledger has earmarked. ``votes`` has one entry for each of the
+    ``parts``.
 
     ``party`` is charged for it under the links' caps. ``units`` are set aside or, once it is finished, were moved.
     ``former`` has the units that reorganisations have replaced, each with the time of that, for their market claims.
@@ -181,7 +184,7 @@ class CrossTradeRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Awaiting(PartRow):
-    """Under a foreign ledger, a deadline (8 bytes) and a trade that awaits this ledger's vote."""
+    """The index of trades that await a foreign ledger's vote, by that ledger, deadline (8 bytes) and trade."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 6
@@ -189,7 +192,7 @@ class Awaiting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenTradeOf(PartRow):
-    """Under an account and an open trade in which it delivers or receives."""
+    """The index of open trades by the accounts that deliver or receive in them."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 7
@@ -207,7 +210,7 @@ class Usage(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Refusal(PartRow):
-    """Under a trade: who refused it and when. ``party`` is charged for it, or is empty if it came with a proof."""
+    """Keyed by a trade: who refused it and when. ``party`` is charged for it, or is empty if it came with a proof."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 9
@@ -224,7 +227,7 @@ def trade_key(reference: bytes) -> bytes:
 
 
 def leg_reference(trade: bytes, leg: int) -> bytes:
-    """Each leg has a spot of its own, so that a reorganisation converts it separately."""
+    """Return the reference of a leg's spot. Each leg has its own, so that a reorganisation converts it separately."""
     return trade[:31] + bytes((trade[31] ^ leg,))
 
 
@@ -242,7 +245,10 @@ def set_key(ledger: bytes, epoch: int) -> bytes:
 
 
 def usage_key(ledger: bytes, subject: bytes = b"") -> bytes:
-    """A link's open trades, those of a party, or its units of an asset; under ``NOBODY``, a party's refusals."""
+    """Return the key of a usage counter.
+
+    It counts a link's open trades, those of a party, or its units of an asset; under ``NOBODY``, a party's refusals.
+    """
     return Usage.key(ledger, bytes((len(subject),)), subject)
 
 
@@ -252,7 +258,7 @@ def usage_of(books: Books, key: bytes) -> int:
 
 
 def add_usage(books: Books, key: bytes, change: int) -> int:
-    """Return the new value."""
+    """Add to a usage counter, and return its new value."""
     amount = usage_of(books, key) + change
     assert amount >= 0, "the state is broken: more of a quota is released than was used"
     books.put(Usage, key, Usage(amount) if amount else None)

@@ -45,10 +45,10 @@ __all__ = [
 ]
 
 LOOK_THROUGH: Final = "only those entitled look through an account"
-"""Name of the rule, as refusals carry it."""
+"""The rule name that refusals of a look-through carry."""
 SUPERVISORS: Final = "regulators and auditors see every account"
 _MOST_TIERS: Final = 3
-"""Most accounts in a chain of custody, the account itself among them."""
+"""The limit on accounts in a custody chain, including the account itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,33 +67,33 @@ class Beneficiary(TableRow):
 
 
 def beneficiary_key(account: bytes, asset: bytes, party: bytes) -> bytes:
-    """The beneficiaries of one holding are neighbours; their sum stands before them."""
+    """Return a beneficiary's key. The beneficiaries of one holding sort together, after the row of their sum."""
     return account + asset + party
 
 
 def is_omnibus(books: Books, account: bytes) -> bool:
-    """Whether an account holds for beneficiaries."""
+    """Return whether an account holds for beneficiaries."""
     row = books.row(Owner, account)
     return row is not None and row.kind is AccountKind.OMNIBUS
 
 
 def allocated(books: Books, account: bytes, asset: bytes, party: bytes = NOBODY) -> int:
-    """The share of a party in an omnibus account; without a party the sum of all shares."""
+    """Return a party's share in an omnibus account; without a party, the sum of all shares."""
     row = books.row(Beneficiary, beneficiary_key(account, asset, party))
     return 0 if row is None else row.amount
 
 
 def beneficiaries_of(books: Books, account: bytes, asset: bytes) -> Iterator[tuple[bytes, int]]:
-    """(party, share) of every beneficiary, in order."""
+    """Yield (party, share) for each beneficiary of an omnibus holding, in key order."""
     for key, row in books.rows(Beneficiary, account + asset):
         if key[48:] != NOBODY:
             yield key[48:], row.amount
 
 
 def misallocations(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
-    """(asset, account, what, expected, found) wherever shares are not what they must be.
+    """Return (asset, account, description, expected, found) for each inconsistency in omnibus shares.
 
-    It reads all of them: for checks, not for clients.
+    It reads all shares, so it is for tests and audits.
     """
     found: list[tuple[bytes, bytes, str, int, int]] = []
     sums: dict[tuple[bytes, bytes], int] = {}
@@ -117,7 +117,7 @@ def misallocations(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
 
 
 def chain_of(books: Books, account: bytes) -> tuple[tuple[bytes, Owner], ...]:
-    """The account and those above it, each with its entry, up to the top. Empty where nobody has registered it."""
+    """Return (account, ``Owner``) pairs from an account to the top of its custody chain; empty if unregistered."""
     chain: list[tuple[bytes, Owner]] = []
     row = books.row(Owner, account)
     while row is not None and len(chain) < _MOST_TIERS:
@@ -128,9 +128,9 @@ def chain_of(books: Books, account: bytes) -> tuple[tuple[bytes, Owner], ...]:
 
 
 def entitled_to(books: Books, account: bytes, asset: bytes | None = None) -> Iterator[tuple[bytes, str]]:
-    """(party, why) of those who may look through an account because of what they are to it. Supervisors may anyway.
+    """Yield (party, reason) for each party that may look through an account. Supervisors may too, and are not listed.
 
-    Without an asset the depository of a register is not among them: its register is not the only one.
+    A register's depository is listed only for an asset, since the account may also hold assets in other registers.
     """
     chain = chain_of(books, account)
     yield chain[0][1].owner if chain else holder_of(books, account), "owners see what is theirs"
@@ -142,12 +142,12 @@ def entitled_to(books: Books, account: bytes, asset: bytes | None = None) -> Ite
 
 
 def is_supervisor(books: Books, account: bytes) -> bool:
-    """Whether the account belongs to a regulator or an auditor."""
+    """Return whether the account belongs to a regulator or an auditor."""
     return has_role(books, account, Role.REGULATOR) or has_role(books, account, Role.AUDITOR)
 
 
 def entitlement(books: Books, asker: bytes, account: bytes, asset: bytes | None = None) -> str:
-    """Why an asker may look through an account; empty where it may not. ``asker`` is any account of its party."""
+    """Return the reason why ``asker``'s party may look through an account; empty if it may not."""
     party = holder_of(books, asker)
     for entitled, why in entitled_to(books, account, asset):
         if entitled == party:
@@ -158,10 +158,10 @@ def entitlement(books: Books, asker: bytes, account: bytes, asset: bytes | None 
 def look_through(
     books: Books, asker: bytes, account: bytes, asset: bytes, today: Books | None = None
 ) -> tuple[tuple[bytes, int], ...]:
-    """Whose units are in an account: (party, amount), the house first; those with nothing are left out.
+    """Return (party, amount) for each owner of an account's units, the house first, without zero amounts.
 
-    ``not_permitted`` for those who are not entitled; a beneficiary gets its own share and nothing else. ``today``
-    says who is entitled where ``books`` are those of an earlier height.
+    A beneficiary gets only its own share. Other askers that are not entitled are refused with ``not_permitted``. If
+    ``books`` are those of an earlier height, the books ``today`` decide who is entitled.
     """
     house = holder_of(books, account)
     total = books.holding(asset, account).total

@@ -63,7 +63,7 @@ class Collection(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Payable(PartRow):
-    """Under a debtor and an asset: the sum of its due debts to other parties (big-endian).
+    """Keyed by a debtor and an asset: the sum of its due debts to other parties (big-endian).
 
     ``reserved`` is the number of its free units that these debts may claim, including those that an order holds.
     """
@@ -95,7 +95,9 @@ def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) 
 
 
 def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
-    """Return the disposable units that an account may not use. An omnibus account has none: customers' units pass."""
+    """Return the disposable units that an account's debts reserve. An omnibus account has none, so customers' units
+    pass.
+    """
     row = books.row(Payable, Payable.key(account, asset))
     if row is None or not row.reserved or is_omnibus(books, account):
         return 0
@@ -162,7 +164,10 @@ class DebtGuard:
 
 
 def _may_circle(books: Books, movement: Movement) -> bool:
-    """Return whether a collection may have caused this. If it woke the next, one unit could circle a ring all day."""
+    """Return whether a debt collection may have caused this movement.
+
+    If such a movement woke the next collection, one unit could circle a ring of debtors all day.
+    """
     if movement.cause is not Cause.OWNER or movement.operation or movement.source is None:
         return movement.cause is Cause.ORDER
     return books.row(Collection, Collection.key(collection_id(movement.source, movement.asset))) is not None

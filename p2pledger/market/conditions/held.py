@@ -51,7 +51,7 @@ UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """Units in a spot that an order holds, and what the table says of them there."""
+    """The units in a spot that a regulatory order holds, with their outcome in the table of powers."""
 
     order: bytes
     spot: Spot
@@ -60,7 +60,7 @@ class Held:
 
     @property
     def stay(self) -> bool:
-        """Whether they cannot leave the spot but to the owner's free units."""
+        """Whether they may leave the spot only for the owner's free units."""
         return self.outcome is Outcome.EFFECTIVE_NOW
 
 
@@ -196,7 +196,7 @@ def _serve(
     if len(accounts) == 1 and not any(row.holds or row.all_hold for _, _, _, row in over):
         return []
     if any(0 < row.all_hold < EVERYTHING for _, _, _, row in over):
-        # A quantity over a party is one over all of its accounts together: they are looked at together.
+        # An order's quantity over a party applies to all of its accounts together, so all are read.
         party = party_of(books, accounts[0])
         assert party is not None, "the state is broken: an order over a party reaches an account of nobody"
         # A finished program that is listed apart holds whatever the live accounts leave uncovered.
@@ -240,13 +240,13 @@ def _serve(
         wanted = hold.quantity
         if hold.base < EVERYTHING:
             wanted = min(wanted, max(0, hold.base - sum(held_of[each] for each in hold.accounts)))
-        # Of an order that takes, only proceeds are held, and they are where they came in.
+        # A seizing order holds only proceeds, which arrive as free units.
         buckets = (Bucket.FREE,) if hold.order.takes else hold.order.buckets
         power = Power.PARTIAL_FREEZE if hold.order.takes else hold.order.power
         buckets = tuple(bucket for bucket in buckets if TABLE[bucket, power] is not Outcome.REFUSED)
         if asked is not None and wanted == EVERYTHING:
-            # It holds all that is left in its buckets, however much that is. Those behind it have no base, so that
-            # they need not know how much.
+            # This order holds all that is left in its buckets. Later orders have no base, so they need not know the
+            # amount.
             account, spot = asked
             if spot.bucket in buckets and account in hold.accounts:
                 hold_in(hold, account, spot, amount_in(books, asset, *asked), wanted, TABLE[spot.bucket, power])

@@ -83,9 +83,9 @@ MOST_COUNTED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class HolderSum(TableRow):
-    """HOLDER_SUMS: what a holder has, and what locked instructions will bring it. A row of zeros is not kept.
+    """HOLDER_SUMS: a holder's units, and those promised to it by locked instructions. A row of zeros is not kept.
 
-    Under ``NOBODY``: how many holders have something, and how many have nothing yet and will get something.
+    Under ``NOBODY``: the number of holders with units, and the number with promised units only.
     """
 
     table: ClassVar[Table] = Table.HOLDER_SUMS
@@ -100,7 +100,7 @@ class HolderSum(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Counting(PartRow):
-    """Under an asset: its sums cover the holdings up to this account and customer, or are being deleted."""
+    """The progress of an asset's holder count: its sums cover holdings up to this cursor, or are being deleted."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 111
@@ -111,7 +111,7 @@ class Counting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Merging(PartRow):
-    """Under an account: its sums have merged into its owner's up to this asset."""
+    """The progress of merging a registered account's holder sums into its owner's: the last asset done."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 112
@@ -123,24 +123,24 @@ _NOTHING: Final = HolderSum()
 
 
 def is_counted(books: Books, asset: bytes) -> bool:
-    """Whether the holders of an asset are counted."""
+    """Return whether the holders of an asset are counted."""
     row = books.asset(asset)
     return row is not None and bool(row.flags & AssetFlag.HOLDERS)
 
 
 def counted_assets(books: Books) -> Iterator[bytes]:
-    """All assets whose holders are counted, in order."""
+    """Yield all assets whose holders are counted, in key order."""
     for asset, _ in books.rows(HolderRules):
         yield asset
 
 
 def sum_of(books: Books, asset: bytes, holder: bytes) -> HolderSum:
-    """What a holder has of a counted asset over all its accounts."""
+    """Return a holder's total of a counted asset, over all its accounts."""
     return books.row(HolderSum, asset + holder) or _NOTHING
 
 
 def holder_count(books: Books, asset: bytes) -> HolderSum:
-    """How many holders a counted asset has, and how many more it will have when all that is locked has settled."""
+    """Return a counted asset's number of holders, and the number that locked instructions will add."""
     return books.row(HolderSum, asset + NOBODY) or _NOTHING
 
 
@@ -149,7 +149,7 @@ def put_sum(books: Books, asset: bytes, holder: bytes, row: HolderSum) -> None:
 
 
 def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0) -> None:
-    """Adds to the sum of a holder, or takes from it, and counts the holders anew. The asset is counted."""
+    """Add to a holder's total and promised units of a counted asset, and update the number of holders."""
     assert holder != NOBODY, "nobody holds"
     old = sum_of(books, asset, holder)
     new = HolderSum(old.amount + by, min(max(old.promised + promised, 0), U64_MAX))
@@ -211,7 +211,10 @@ def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> 
 
 
 def until_counted(books: Books, asset: bytes) -> Refused:
-    """Return the refusal of what must wait for a count. A transaction that began the count would wait for ever."""
+    """Return the refusal that defers a transaction until the holders are counted.
+
+    A transaction that began the count is refused outright, since it would wait for ever.
+    """
     if (Counting.table, Counting.key(asset)) in books.written():
         return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))
     books.is_deferred = True
@@ -233,11 +236,11 @@ def judge(
     is_outturn: bool = False,
     is_unbacked: bool = False,
 ) -> None:
-    """Whether a holder may come to hold more of an asset: ``ineligible`` or ``holder_limit``, naming the condition.
+    """Refuse with ``ineligible`` or ``holder_limit``, naming the condition, unless a holder may acquire this amount.
 
-    ``giver`` is the holder from whom it comes (who may cease to be one by that), None where units come into being or
-    into the register. The issuer of the asset always may, and so may who gives to itself or is owed an outturn. An
-    outturn that ``is_unbacked`` by old units must still keep to the limit on a holder's share.
+    ``giver`` is the delivering holder, which may cease to be a holder; None if the units are created or arrive from
+    another register. The asset's issuer may always acquire, and so may a holder that delivers to itself or is owed an
+    outturn. An outturn that ``is_unbacked`` by old units must still keep to the limit on a holder's share.
     """
     rules = books.row(HolderRules, asset)
     if rules is None or giver == holder:
@@ -294,13 +297,13 @@ def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
 
 
 def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
-    """A locked instruction will bring the account so much: it counts from now on. To be judged before."""
+    """Count units that a locked instruction will deliver toward the receiver's limits. Call ``judge`` first."""
     if is_counted(books, asset):
         change_for(books, asset, account, 0, amount)
 
 
 def withdraw(books: Books, asset: bytes, account: bytes, amount: int) -> None:
-    """What was promised will not come."""
+    """Undo ``promise``, because the units will not be delivered."""
     if is_counted(books, asset):
         change_for(books, asset, account, 0, -amount)
 
@@ -338,9 +341,9 @@ class HolderGuard:
 
 
 def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]:
-    """holder -> what it has, from the holdings and shares alone: what HOLDER_SUMS must say.
+    """Compute each holder's total from the holdings and omnibus shares alone. HOLDER_SUMS must agree with it.
 
-    ``holder_limit`` where there are more holdings than ``most``.
+    Refuse with ``holder_limit`` if there are more holdings than ``most``.
     """
     sums: dict[bytes, int] = {}
     for number, (key, row) in enumerate(books.rows(Holding, asset)):
@@ -359,9 +362,9 @@ def recount(books: Books, asset: bytes, most: int = U64_MAX) -> dict[bytes, int]
 
 
 def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
-    """(asset, holder, what, expected, found) wherever sums and counters are not what holdings and shares say.
+    """Return (asset, holder, description, expected, found) for each holder sum or count that is wrong.
 
-    It reads all of them: for checks, not for clients. Unfinished counts and merges are checked by their results.
+    It reads all holdings, so it is for tests and audits. Unfinished counts and merges are checked by their results.
     """
     mark = books.mark()
     try:

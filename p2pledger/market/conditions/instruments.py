@@ -56,7 +56,7 @@ _ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Par
 
 @dataclass(frozen=True, slots=True)
 class InstrumentRow(TableRow):
-    """INSTRUMENTS: what the depository says of an asset, and the issuer has signed. Fields as in ``Describe``."""
+    """INSTRUMENTS: an asset's reference data, signed by its depository and its issuer. Fields as in ``Describe``."""
 
     table: ClassVar[Table] = Table.INSTRUMENTS
 
@@ -73,13 +73,13 @@ class InstrumentRow(TableRow):
     documents: tuple[bytes, ...]
 
     def with_status(self, status: InstrumentStatus) -> Self:
-        """The same description in another status."""
+        """Return the same description with another status."""
         return replace(self, status=status)
 
 
 @dataclass(frozen=True, slots=True)
 class Accreditation(TableRow):
-    """ACCREDITATIONS: up to when an issuer is accredited (0: without end), and by whom."""
+    """ACCREDITATIONS: the expiry of an issuer's accreditation (0 for none), and who granted it."""
 
     table: ClassVar[Table] = Table.ACCREDITATIONS
 
@@ -88,35 +88,35 @@ class Accreditation(TableRow):
 
 
 def holds_until(until_ms: int, time_ms: int) -> bool:
-    """Whether something that holds up to a moment, the moment itself included, holds at another; 0 is without end."""
+    """Return whether a time is at or before the expiry ``until_ms``. An expiry of 0 means none."""
     return until_ms == 0 or time_ms <= until_ms
 
 
 def instrument_of(books: Books, asset: bytes) -> InstrumentRow | None:
-    """What an asset is; None where nobody has described it."""
+    """Return an asset's reference data, or None if it has not been described."""
     return books.row(InstrumentRow, asset)
 
 
 def class_of(books: Books, asset: bytes) -> str:
-    """The CFI code of an asset; empty where nobody has described it."""
+    """Return an asset's CFI code; empty if it has not been described."""
     row = books.row(InstrumentRow, asset)
     return "" if row is None else row.cfi
 
 
 def is_mirror(books: Books, asset: bytes) -> bool:
-    """Whether the asset repeats what another register holds: it never counts in supply."""
+    """Return whether the asset mirrors an external register. A mirror never counts in supply."""
     row = books.row(InstrumentRow, asset)
     return row is not None and row.nature is Nature.MIRROR
 
 
 def is_accredited(books: Books, place: BlockContext, party: bytes) -> bool:
-    """Whether an issuer is accredited at the time of the block."""
+    """Return whether an issuer is accredited at the time of the block."""
     row = books.row(Accreditation, party)
     return row is not None and holds_until(row.until_ms, place.time_ms)
 
 
 def circulating(books: Books, asset: bytes) -> int:
-    """What this register holds of an asset: issued less redeemed, with what came in and went out."""
+    """Return an asset's units in this register: issued less redeemed, plus net arrivals from other registers."""
     row, flow = require_asset(books, asset), books.row(Flow, asset) or Flow()
     return row.issued - row.redeemed + flow.arrived - flow.departed
 
@@ -173,7 +173,7 @@ def registers_of(books: Books, place: BlockContext, asset: bytes) -> dict[bytes,
 
 
 def used_issue_size(books: Books, place: BlockContext, asset: bytes) -> int:
-    """Return what counts toward an asset's issue size, in its own smallest units."""
+    """Return the units that count toward an asset's issue size, in its own smallest units."""
     if not place.has(Gate.LIMITS_SPAN_REGISTERS):
         return outstanding(books, asset)
     registers = registers_of(books, place, asset)
@@ -195,7 +195,7 @@ def require_issuable(books: Books, place: BlockContext, asset: bytes, more: int)
 
 
 def judge(books: Books, asset: bytes) -> Asset:
-    """The asset, with which something new may begin; ``unknown_asset`` or ``inactive`` otherwise."""
+    """Return an asset that is open to new business, or refuse with ``unknown_asset`` or ``inactive``."""
     row = require_asset(books, asset)
     if row.flags & AssetFlag.INACTIVE:
         raise Refused(Reason.INACTIVE, rule=f"status of {asset_text(asset)}")

@@ -33,13 +33,13 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.schema.forms import Formed
 
 MAX_NOTES: Final = 4_096
-"""A closed register with so many notes accepts no further seizure."""
+"""The limit on a closed register's notes of seizures. At the limit it accepts no further seizure."""
 CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reopens"
 
 
 @dataclass(frozen=True, slots=True)
 class Seized(Formed):
-    """An order of this time took units from an account, or from a customer's share in it, for the target's own part."""
+    """A note of the units that an order took from an account, or a customer's share in it, for the target itself."""
 
     order_ms: int
     account: bytes
@@ -52,7 +52,7 @@ class Seized(Formed):
 
 @dataclass(frozen=True, slots=True)
 class LateSeizures(PartRow):
-    """Under an asset, until its register has reopened: the notes in the order of their movements."""
+    """Keyed by an asset, until its register has reopened: the notes in the order of their movements."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 42

@@ -34,8 +34,9 @@ _VOLUNTARY: Final = tuple(
 
 @dataclass(frozen=True, slots=True)
 class LimitRow(TableRow):
-    """CREDIT: a limit. ``used`` is what open trades count against it, ``peak`` the most that this ever was, ``freed``
-    the sum of what ended trades gave back. That sum stops at 2^64 - 1."""
+    """CREDIT: a limit. ``used`` is the usage by open trades, ``peak`` its maximum so far, and ``freed`` the total that
+    ended trades have released, capped at 2^64 - 1.
+    """
 
     table: ClassVar[Table] = Table.CREDIT
 
@@ -48,23 +49,23 @@ class LimitRow(TableRow):
 
 
 def limit_prefix(kind: LimitKind, account: bytes) -> bytes:
-    """What the keys of an account's limits of one kind begin with."""
+    """Return the key prefix of an account's limits of one kind."""
     return bytes((kind,)) + account
 
 
 def limit_key(kind: LimitKind, account: bytes, asset: bytes, grantor: bytes) -> bytes:
-    """An account has one credit line and one trust limit for each asset, so their keys leave the grantor out."""
+    """Return a limit's key. It omits the grantor of a credit line or trust limit: each holding has only one."""
     return limit_prefix(kind, account) + asset + (NOBODY if kind in _ONE_PER_HOLDING else grantor)
 
 
 def available_under(books: Books, key: bytes, row: LimitRow) -> int:
-    """How much more fits under a limit."""
+    """Return the amount that is still available under a limit."""
     held = books.holding(key[33:49], key[1:33]).total if key[0] == LimitKind.TRUST else 0
     return max(0, row.limit - row.used - held)
 
 
 def require_within(books: Books, key: bytes, row: LimitRow, amount: int) -> None:
-    """``over_limit`` unless the amount fits. The rule names no figure: the other side of a trade reads it too."""
+    """Refuse with ``over_limit`` unless the amount fits. The refusal gives no figure: the counterparty reads it too."""
     if amount > available_under(books, key, row):
         raise Refused(Reason.OVER_LIMIT, f"{LimitKind(key[0]).title} in {asset_text(key[33:49])}")
 
@@ -84,7 +85,7 @@ class TrustGuard:
         pass
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
-        # If a debt could be turned away, a creditor could make his debtor default by lowering the limit.
+        # If a debt could be turned away, a creditor could make its debtor default by lowering the limit.
         if movement.cause is Cause.CREATION or movement.operation in _VOLUNTARY:
             assert movement.target is not None, "what enters has a target"
             key = limit_key(LimitKind.TRUST, movement.target, movement.asset, movement.target)

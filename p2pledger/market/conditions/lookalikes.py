@@ -19,18 +19,19 @@ __all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct",
 
 
 class NameKind(IntEnum):
-    """Names of different kinds do not get in each other's way."""
+    """The namespaces of names. Names of different kinds never conflict."""
 
     TICKER = 0
     INSTRUMENT = 1
     PARTY = 2
     LEI = 3
-    """no name that people choose, but like one it belongs to one party"""
+    """An LEI is not a chosen name, but likewise belongs to one party."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lookalike(TableRow):
-    """LOOKALIKES: the first name of its skeleton, and whose it is: an instrument's (12 bytes) or a party's (32).
+    """LOOKALIKES: the first name registered with a confusable skeleton, and its owner: an instrument (12 bytes) or a
+    party (32 bytes).
 
     ``uses`` counts the registers in which the instrument bears it.
     """
@@ -54,20 +55,20 @@ def _key(books: Books, kind: NameKind, text: str, *, by_spelling: bool) -> bytes
 
 
 def owner_of(books: Books, kind: NameKind, text: str) -> bytes | None:
-    """Whose a name is, or one that looks like it; None where it is free."""
+    """Return the owner of a name, or of one that looks like it; None if the name is free."""
     row = books.row(Lookalike, _key(books, kind, text, by_spelling=True))
     return None if row is None else row.owner
 
 
 def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
-    """``looks_alike``, naming the other, where somebody else bears a name that looks like this one."""
+    """Refuse with ``looks_alike``, naming the other owner, if somebody else has a name that looks like this one."""
     row = books.row(Lookalike, _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version)))
     if row is not None and row.owner != owner:
         raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {_owner_text(row)}")
 
 
 def require_unlike_founders(books: Books, place: BlockContext, name: str, owner: bytes) -> None:
-    """``looks_alike`` if a founder bears a name of this spelling.
+    """Refuse with ``looks_alike`` if a founder has a name of this spelling.
 
     A genesis before rules version 6 has one row for all founders whose names differ only in vowel signs.
     """
@@ -89,7 +90,7 @@ def _by_key(names: tuple[str, ...]) -> dict[bytes, list[str]]:
 
 
 def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_version: int = FIRST_RULES) -> None:
-    """From now on the name is the owner's. To be called after ``require_distinct``."""
+    """Reserve a name for its owner. Call ``require_distinct`` first."""
     key = _key(books, kind, text, by_spelling=Gate.VOWEL_SIGNS.applies(rules_version))
     row = books.row(Lookalike, key)
     uses = 1 if row is None else row.uses + 1
@@ -97,7 +98,7 @@ def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_versi
 
 
 def free_name(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
-    """One use of the owner's name ends. Members of the genesis whose names look alike have one owner of it only."""
+    """Release one use of an owner's name. If genesis members have lookalike names, only one of them owns the row."""
     for key in name_keys(kind, text):
         row = books.row(Lookalike, key)
         if row is not None and row.owner == owner:

@@ -32,9 +32,9 @@ __all__ = [
 ]
 
 MOST_MEMBERS: Final = 1_024
-"""Members of one market. The cover of one of them is shared among all others in one block."""
+"""The limit on a market's members, since one member's cover is shared among all others in one block."""
 MAX_MARKETS: Final = 256
-"""Markets with terms of netting, from rules version 5 on. The end of a record date reads them all."""
+"""The limit on markets with netting terms, from rules version 5 on. The end of a record date reads them all."""
 DEFAULT_KIND: Final = 10
 """The kind of a default's row (``features/netting/defaults.py``), which settlement and the core test for."""
 _COVER: Final = b"netting cover".ljust(16, b"\0")
@@ -43,8 +43,9 @@ _CYCLE: Final = b"netting cycle".ljust(16, b"\0")
 
 @dataclass(frozen=True, slots=True)
 class MarketRow(PartRow):
-    """Under the key of its calendar: the fields of ``set_netting``, the version of these ``terms``, the number of its
-    newest ``cycle``, and how many ``members`` it has."""
+    """Keyed by the key of its calendar: the fields of ``set_netting``, the version of these ``terms``, the number of
+    its newest ``cycle``, and how many ``members`` it has.
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 1
@@ -72,13 +73,13 @@ class MarketRow(PartRow):
 
     @property
     def pay_in_spot(self) -> Spot:
-        """Where net debits lie while a cycle closes. The scheduled task of its cycles has the same reference."""
+        """The spot that holds the net debits while a cycle closes. The cycles' task has the same reference."""
         return Spot(Bucket.PAID_IN, self.id + _CYCLE)
 
 
 @dataclass(frozen=True, slots=True)
 class Member(PartRow):
-    """Under a market and an account that has agreed to its terms."""
+    """A member of a market, by market and account. It has agreed to the market's terms."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 2
@@ -89,7 +90,7 @@ class Member(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class WrittenOff(PartRow):
-    """Under the identifier of a clearing obligation: the sum that its creditor has written off, which is a loss."""
+    """Keyed by the identifier of a clearing obligation: the sum that its creditor has written off, which is a loss."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 13
@@ -117,12 +118,12 @@ def has_defaulted(books: Books, market: MarketRow, account: bytes) -> bool:
 
 
 def market_key_of(reference: bytes) -> bytes:
-    """The key of the market that has a spot of this reference. Any other reference gives the key of no row."""
+    """Return the key of the market that owns a spot with this reference. Any other reference gives an unused key."""
     return MarketRow.key(reference[:16] if reference[16:] in (_COVER, _CYCLE) else reference)
 
 
 def market_of(books: Books, name: str) -> MarketRow | None:
-    """The terms of the market of a calendar; None where nobody has set any."""
+    """Return the netting terms of a calendar's market, or None if none are set."""
     return books.row(MarketRow, MarketRow.key(calendar_key(name))) if name else None
 
 
@@ -131,12 +132,15 @@ def member_of(books: Books, market: MarketRow, account: bytes) -> Member | None:
 
 
 def operator_of(books: Books, market: MarketRow) -> bytes:
-    """Who admits members, closes cycles and declares defaults: the central counterparty, else the calendar's owner."""
+    """Return the market's operator: its central counterparty, else the calendar's owner.
+
+    The operator admits members, closes cycles and declares defaults.
+    """
     return acting_for(books, market.central_counterparty or require_calendar(books, market.name).owner)
 
 
 def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """The first settlement time or close of a cycle that is before neither ``time_ms`` nor ``day``."""
+    """Return the first settlement time or cycle close at or after ``time_ms``, on or after ``day``."""
     latest_ms = calendar.next_settlement_ms(day, time_ms)
     market = market_of(books, calendar.name)
     if market is None:
@@ -151,7 +155,7 @@ def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -
 
 
 def first_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """When an instruction for ``day`` that is matched now is tried: at once where cash alone is netted."""
+    """Return when an instruction for ``day`` that is matched now is first tried: at once if only cash is netted."""
     market = market_of(books, calendar.name)
     if market is not None and market.mode is NettingMode.CASH:
         return max(time_ms, calendar.opening_ms(day))

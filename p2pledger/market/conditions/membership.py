@@ -35,12 +35,12 @@ __all__ = [
 _EXPELLED: Final = int(AccountFlag.EXPELLED)
 
 WIND_DOWN: Final = frozenset(operation_name(kind) for kind in OPERATIONS.values() if kind.winds_down)
-"""The names of the operations that always serve or end what was agreed before."""
+"""The names of the operations that only service or end existing business, and so stay open to expelled members."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberRow(PartRow):
-    """By account: a member that the genesis does not name, and when it was admitted."""
+    """Keyed by account: a member that the genesis does not name, and when it was admitted."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 0
@@ -50,7 +50,7 @@ class MemberRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ReaderRow(PartRow):
-    """By node key: a node that gets all blocks."""
+    """Keyed by node key: a node that gets all blocks."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 1
@@ -60,7 +60,7 @@ class ReaderRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecoveredRow(PartRow):
-    """By party: its keys were lost or stolen once, so those in the genesis open no session any more."""
+    """Marks a party whose keys have been recovered, so that its genesis keys no longer open a session."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 2
@@ -70,7 +70,7 @@ class RecoveredRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SuccessorRow(PartRow):
-    """By expelled member: the party that has its functions now, and the registers whose first keeper it was."""
+    """Keyed by expelled member: the party that has its functions now, and the registers whose first keeper it was."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 165
@@ -86,18 +86,18 @@ def acting_for(books: Books, account: bytes) -> bytes:
 
 
 def is_reader(books: Books, key: bytes) -> bool:
-    """Whether a vote has admitted the node of this key."""
+    """Return whether a vote has admitted the node of this key."""
     return len(key) == 32 and books.row(ReaderRow, ReaderRow.key(key)) is not None
 
 
 def is_expelled(books: Books, account: bytes) -> bool:
-    """Whether the account belongs to an expelled member."""
+    """Return whether the account belongs to an expelled member."""
     row = books.account(account)
     return row is not None and bool(row.flags & _EXPELLED)
 
 
 def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
-    """``expelled``, with the member's name, if one of these accounts belongs to an expelled member."""
+    """Refuse with ``expelled``, naming the member, if one of these accounts belongs to an expelled member."""
     for account in accounts:
         if is_expelled(books, account):
             party = party_named(books, holder_of(books, account))
@@ -105,14 +105,14 @@ def require_unexpelled(books: Books, accounts: Iterable[bytes]) -> None:
 
 
 def require_may_sign(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> None:
-    """``expelled`` if the signer of an operation is expelled and the operation is new business."""
+    """Refuse with ``expelled`` if an operation is new business and its signer is expelled."""
     if is_expelled(books, account) and not _winds_down(books, account, operation, transaction):
         require_unexpelled(books, [account])
 
 
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
     if operation.given_by():
-        # With a leg from somebody else it would be a trade.
+        # With a leg from another deliverer it would be a trade.
         givers = {one.given_by() for one in transaction if not isinstance(one, ExecuteDraft)}
         return all(giver and same_party(books, account, giver) for giver in givers)
     return operation.winds_down_for(account)

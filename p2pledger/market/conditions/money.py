@@ -61,17 +61,17 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _SLOTS: Final = 16
-"""Parts into which the greatest age of an attestation is cut, to note the payments after it."""
+"""The number of time slots within an attestation's maximum age, in which later payments are tracked."""
 
 
 @dataclass(frozen=True, slots=True)
 class Money(TableRow):
-    """MONIES: an authorised money. Reserves, attestor and greatest age are empty or 0 for base money.
+    """MONIES: an authorised money. Reserves, attestor and maximum age are empty or 0 for base money.
 
-    ``only_authorised``: of base money, that its currency may be paid with in authorised money alone. ``waited``: how
-    many payments ever waited for reserves, which gives each its place in the queue. ``quarantined_ms``: since when it
-    is quarantined, 0 if it is not; ``document``: the hash of what was said about it last, zeros if nothing was.
-    ``holds_locked``: its quarantine holds the trades that are locked in it.
+    ``only_authorised``: for base money, whether payments in its currency must use authorised money. ``waited``: the
+    number of payments that have ever been queued, which numbers the queue. ``quarantined_ms``: the start of its
+    quarantine, or 0. ``document``: the hash of the latest document about it, or zeros. ``holds_locked``: its quarantine
+    holds the trades that are locked in it.
     """
 
     table: ClassVar[Table] = Table.MONIES
@@ -90,10 +90,11 @@ class Money(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Attestation(TableRow):
-    """ATTESTATIONS: the deposits behind a bank's money at ``as_of_ms``, as attested last, at height ``height``.
+    """ATTESTATIONS: the deposits behind a bank's money at ``as_of_ms``, as last attested, at ``height``.
 
-    The row is there from the authorisation on, with height 0 until something is attested, for payments are noted.
-    ``paid_out``: what was paid to other banks' customers since, as (sixteenth of the greatest age, amount), ascending.
+    The row exists from the authorisation on, so that payments can be tracked; its height is 0 until the first
+    attestation. ``paid_out`` has the later payments to other banks' customers, as ascending (time slot, amount) pairs.
+    A slot is a sixteenth of the maximum age.
     """
 
     table: ClassVar[Table] = Table.ATTESTATIONS
@@ -114,7 +115,7 @@ class Attestation(TableRow):
 
     @property
     def backing(self) -> int:
-        """What may be in circulation by this attestation."""
+        """The amount that this attestation allows in circulation."""
         return max(0, self.value - self.paid_out_since)
 
 
@@ -123,7 +124,7 @@ def slot_of(time_ms: int, greatest_age_ms: int) -> int:
 
 
 def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) -> None:
-    """A customer of this bank has paid one of another bank. What no fresh attestation can speak of is forgotten."""
+    """Record a payment to another bank's customer, and drop the slots that are older than any fresh attestation."""
     money, row = books.row(Money, asset), books.row(Attestation, asset)
     assert money is not None, "a payment in money that nobody has authorised"
     assert row is not None, "authorised bank money without a row of attestation"
@@ -135,7 +136,7 @@ def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) 
 
 
 def require_money(books: Books, asset: bytes, kind: MoneyKind | None = None) -> Money:
-    """The authorised money; ``unknown_money``, or ``wrong_money`` where another kind is wanted."""
+    """Return an authorised money. Refuse with ``unknown_money``, or with ``wrong_money`` if it is not of ``kind``."""
     row = books.row(Money, asset)
     if row is None:
         raise Refused(Reason.UNKNOWN_MONEY, f"no authorisation of {asset_text(asset)}")
@@ -145,30 +146,30 @@ def require_money(books: Books, asset: bytes, kind: MoneyKind | None = None) -> 
 
 
 def holds_locked_trades(books: Books, asset: bytes) -> bool:
-    """Whether the asset is a money whose quarantine holds locked trades."""
+    """Return whether the asset is a money whose quarantine holds locked trades."""
     return bool(require_asset(books, asset).flags & AssetFlag.QUARANTINED) and require_money(books, asset).holds_locked
 
 
 def require_not_held(books: Books, asset: bytes) -> None:
-    """``quarantined`` where the asset is a money whose quarantine holds locked trades."""
+    """Refuse with ``quarantined`` if the asset is a money whose quarantine holds locked trades."""
     if holds_locked_trades(books, asset):
         raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
 
 
 def base_monies(books: Books, instrument: bytes) -> Iterator[tuple[bytes, Money]]:
-    """The base money of a currency, given by the 12 bytes of its instrument."""
+    """Yield the base money of a currency, given the 12 bytes of its instrument."""
     return ((asset, row) for asset, row in books.rows(Money, instrument) if row.kind is MoneyKind.BASE)
 
 
 def central_bank_of(books: Books, instrument: bytes) -> bytes | None:
-    """The party whose base money a currency has; None where it has none."""
+    """Return the party that issues a currency's base money, or None if it has none."""
     for asset, _ in base_monies(books, instrument):
         return holder_of(books, require_asset(books, asset).issuer)
     return None
 
 
 def flags_at_birth(books: Books, asset: bytes, kind: AssetKind) -> int:
-    """The flags of a new asset: money of a currency that allows authorised money only is unapproved."""
+    """Return a new asset's flags: money is unapproved if its currency allows only authorised money."""
     if kind is AssetKind.MONEY and any(row.only_authorised for _, row in base_monies(books, asset[:12])):
         return int(AssetFlag.UNAPPROVED)
     return 0
@@ -177,8 +178,7 @@ def flags_at_birth(books: Books, asset: bytes, kind: AssetKind) -> int:
 class MoneyGuard:
     """Forbids new uses of money that is quarantined or not approved.
 
-    Of quarantined money everything but returns and settlements of what is irrevocable; of unapproved money the same,
-    save that it may be redeemed.
+    Both may still return to their owner, or settle an irrevocable instruction. Unapproved money may also be redeemed.
 
     asks        when quarantined or unapproved money leaves or enters an account
     refuses     quarantined, unapproved_money
@@ -214,9 +214,9 @@ def _currency(asset: bytes) -> str:
 
 
 class MoneySupplyGuard:
-    """Who may create authorised money: its central bank; or its bank, on a fresh attestation and never above it.
+    """Lets only its central bank create base money, and a bank create its money only within a fresh attestation.
 
-    A payment across creates it in the payee's bank against reserves, which it moves itself.
+    An interbank payment is exempt: it mints in the payee's bank against the reserves that it moves.
 
     asks        when authorised money is issued
     refuses     wrong_money, stale_attestation, above_attestation

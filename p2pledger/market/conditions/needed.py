@@ -1,4 +1,4 @@
-"""Which old published values and corporate actions open business may still read.
+"""Records which old published values and corporate actions open business may still read.
 
 No row lists its readers: a late trade claims any income since its dates, and a contract reads the newest value up to
 any of its days. A periodic survey (``features/retention/survey.py``) therefore reads all open business, and records
@@ -43,7 +43,7 @@ class Needed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class FirstKept(PartRow):
-    """Under a series of daily records: the days before this one have retired, and cannot be stated again."""
+    """Keyed by a series of daily records: the days before this one have retired, and cannot be stated again."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 72

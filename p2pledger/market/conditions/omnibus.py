@@ -41,12 +41,12 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
-"""Name of the rule, as refusals carry it."""
+"""The rule name that this guard's refusals carry."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seizing(PartRow):
-    """Under ``seizing_id``: an order takes ``loss`` from shares that summed to ``total``.
+    """An unfinished seizure, by ``seizing_id``: an order takes ``loss`` from shares that summed to ``total``.
 
     The customers up to ``after`` had shares of ``seen``, and have lost ``taken``.
     """
@@ -100,7 +100,7 @@ def _change_share(books: Books, account: bytes, asset: bytes, party: bytes, by: 
 
 
 def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target: bytes, amount: int) -> None:
-    """Moves a share between beneficiaries, of whom b"" is the house, and counts holders. It asks nobody."""
+    """Move a share between beneficiaries, where b"" is the house, and update the holder counts. It checks nothing."""
     counted = holders.is_counted(books, asset)
     for party, by in ((source, -amount), (target, amount)):
         if counted:
@@ -110,7 +110,7 @@ def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target
 
 
 def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes, amount: int) -> None:
-    """Money that has just come in for a customer becomes his share, as far as no order has caught it."""
+    """Allocate money that has just arrived for a customer to its share, as far as no regulatory order has taken it."""
     amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
     if amount > 0 and is_omnibus(books, account):
         _defer_if_seizing(books, account, money)  # The new share must not bear an earlier loss.
@@ -118,7 +118,7 @@ def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes,
 
 
 def in_proportion(shares: Mapping[bytes, int], loss: int) -> dict[bytes, int]:
-    """What each party loses of a loss that is at most the sum of the shares. The losses add up to it exactly."""
+    """Divide a loss pro rata among the shares, whose sum it must not exceed. The parts add up to it exactly."""
     total = sum(shares.values())
     assert 0 <= loss <= total, "more is lost than there is"
     if not loss:
@@ -161,14 +161,15 @@ class OmnibusGuard:
             return
         for party, loss in in_proportion(dict(beneficiaries_of(books, source, asset)), short).items():
             if loss:
-                # What leaves is counted as the house's, by the guard of holders: it has it from the beneficiary.
+                # The holder guard counts departing units as the house's, so they pass from the beneficiary to the house
+                # first.
                 reallocate(books, source, asset, party, b"", loss)
 
 
 def require_unordered(
     books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
-    """``order_stops`` where an order reaches the source, or holds so much in the account that the rest is too small."""
+    """Refuse with ``order_stops`` if an order covers the source, or leaves too few unheld units in the account."""
     require_no_seizure(books, account, asset)
     if source:
         for identifier in orders.orders_over(books, asset, source):

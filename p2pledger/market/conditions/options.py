@@ -1,4 +1,4 @@
-"""Grants of employee options, and what a merger pays for them. Cap tables and corporate actions both read them."""
+"""Employee option grants, and their payouts in a merger. Cap tables and corporate actions both read them."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 _MAX_FORECAST: Final = 1_000
-"""The grants that the forecast of a merger's payouts reads."""
+"""The limit on grants that the forecast of a merger's payouts reads."""
 
 
 @dataclass(frozen=True, slots=True)
 class GrantRow(PartRow):
-    """By ``grant_id``: the terms as granted, and the price and quantities after all splits.
+    """Keyed by ``grant_id``: the terms as granted, and the price and quantities after all splits.
 
     ``share``: the smallest units of one share. ``events``: the conditions that were recorded, with their days.
     ``grace_day``: the last day of exercise, if a stop or a reorganisation has moved it. Nothing vests meanwhile.
@@ -116,7 +116,7 @@ def vested_at_merger(books: Books, change: Change, row: GrantRow) -> int:
 
 
 def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
-    """Return what a merger pays for a grant's vested options. It is empty unless cash covers their exercise price."""
+    """Return a merger's credits for a grant's vested options. It is empty unless cash covers their exercise price."""
     units, assumed = vested_at_merger(books, change, row), assumed_in(books, change, row.company)
     unpaid, credits = Fraction(units * row.price, row.share * PRICE_SCALE), []
     for credit in change.credits(units)[1:]:

@@ -62,13 +62,13 @@ class OrderGuard:
         held = [item for item in holds_on(books, place, movement.asset, source, spot) if item.stay]
         if not held:
             return
-        # An instruction settles whole or not at all, so that one held unit stops it.
+        # An instruction settles in full or not at all, so one held unit stops it.
         left = amount_in(books, movement.asset, source, spot) - sum(item.amount for item in held)
         if spot.bucket is Bucket.SETTLING or movement.amount > left:
             raise Refused(Reason.ORDER_STOPS, rule=name_of(held[-1].order))
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
-        """Units may always come in: whoever is under an order may be paid."""
+        """Accept all incoming units: an account under a regulatory order may still be paid."""
 
     def moved(self, books: Books, place: BlockContext, movement: Movement) -> Iterator[Movement]:
         amount = movement.amount
@@ -101,7 +101,7 @@ def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, ac
 
 
 def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes) -> None:
-    """Of units that were there before an order, no more are left than the holding has."""
+    """Lower each order's base, the units that predate the order, to the holding's remaining balance."""
     total = books.holding(asset, account).total
     for key, row in list(books.rows(OrderOver, account + asset)):
         if row.holds and total < row.base < EVERYTHING:
@@ -110,7 +110,10 @@ def _lower_bases(books: Books, place: BlockContext, asset: bytes, account: bytes
 
 
 def _follow(books: Books, place: BlockContext, movement: Movement, account: bytes) -> Iterator[Movement]:
-    """Units left a spot to which orders may be attached: back to the owner, who loses them, or by a prior right."""
+    """Update the orders attached to a spot that units have left.
+
+    Units that return to their owner are seized. Units that leave under a prior right are lost to the order.
+    """
     asset, spot = movement.asset, movement.source_spot
     comes_back = movement.target == account and movement.target_spot == FREE_SPOT
     if spot.bucket is Bucket.SETTLING and not comes_back:
@@ -139,10 +142,10 @@ def _follow(books: Books, place: BlockContext, movement: Movement, account: byte
 
 
 def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
-    """The share of what came in by a settlement that stands for the units which an order is attached to.
+    """Hold the share of a settlement's receipts that corresponds to the delivered units to which an order is attached.
 
-    Of several assets that an order is attached to, the one with the greatest share counts; several orders together
-    hold no more than what came in.
+    If an order is attached to several assets, the one with the greatest share counts. All orders together hold no more
+    than was received.
     """
     asset, amount, spot = movement.asset, movement.amount, movement.source_spot
     shares: dict[bytes, int] = {}
@@ -166,7 +169,7 @@ def catchable(books: Books, place: BlockContext, asset: bytes, account: bytes) -
 
 
 def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: bytes, amount: int) -> Iterator[Movement]:
-    """What came in goes on to the targets of orders that catch later credits, the eldest first."""
+    """Yield the movements that pass incoming units to the targets of orders that catch later credits, oldest first."""
     left = min(amount, catchable(books, place, asset, account))
     for identifier, subject, named, order, found in takes_of(books, place, asset, account):
         wanted = found.all_take or found.takes
@@ -175,7 +178,7 @@ def _catch_credit(books: Books, place: BlockContext, asset: bytes, account: byte
             continue
         left -= part
         if wanted < EVERYTHING:
-            # What an order before this one took may have changed the row.
+            # An earlier order's seizure may have changed the row.
             row = books.row(OrderOver, over_key(subject, named, identifier))
             assert row is not None, "the state is broken: an order lost what it takes"
             rest = replace(row, all_take=wanted - part) if found.all_take else replace(row, takes=wanted - part)

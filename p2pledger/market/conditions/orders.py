@@ -71,17 +71,17 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 EVERYTHING: Final = U64_MAX
-"""A quantity, or a base, without end."""
+"""An unlimited quantity or base."""
 
 EVERY_ASSET: Final = bytes(16)
-"""No asset: where an order is about all of them."""
+"""The asset in the key of an order that covers all assets."""
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
-"""Most accounts of a party over which one quantity is held: all are looked at whenever one of them moves units."""
+"""The limit on a party's accounts over which an order holds one quantity. A movement in any of them reads them all."""
 
 
 class OrderStatus(IntEnum):
-    """What has become of an order. The numbers stand in rows of ORDERS."""
+    """A regulatory order's status. The numbers are stored in rows of ORDERS."""
 
     STANDING = 0
     EXECUTED = 1
@@ -91,7 +91,7 @@ class OrderStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """What an order did to units when it was made: one outcome of the table, for one bucket of one holding."""
+    """The immediate effect of an order on one bucket of one holding: an outcome of the table of powers."""
 
     account: bytes
     asset: bytes
@@ -112,11 +112,11 @@ class AppealRow:
 
 @dataclass(frozen=True, slots=True)
 class OrderRow(TableRow):
-    """ORDERS: an order as it was made, and what has become of it.
+    """ORDERS: a regulatory order as it was issued, and its status.
 
-    ``party``, ``account``, ``asset``, ``target`` and ``lifts`` are empty where none is named. ``over`` names the rows
-    of ORDERS_OVER: (subject, asset). ``effects`` says what was taken or attached when the order was made; what a freeze
-    holds is not written down (``holds_on``). ``ended_ms`` is 0 while it stands.
+    ``party``, ``account``, ``asset``, ``target`` and ``lifts`` are empty if none is named. ``over`` lists its rows of
+    ORDERS_OVER as (subject, asset). ``effects`` records the units that it took or attached when it was issued. The
+    units that a freeze holds are not stored (``holds_on``). ``ended_ms`` is 0 while it is in force.
     """
 
     table: ClassVar[Table] = Table.ORDERS
@@ -156,7 +156,7 @@ class OrderRow(TableRow):
 
     @property
     def takes(self) -> bool:
-        """Whether it gives units to a target."""
+        """Whether it seizes units for a target: a clawback or a forced transfer."""
         return self.power in (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
     def seized(self, account: bytes, target: bytes, units: int, customer: bytes = b"") -> Seized:
@@ -168,7 +168,7 @@ class OrderRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """Units in a spot that an order waits for: ``amount`` of the ``reserved`` that lay there when it was made."""
+    """Units in a spot that an order waits for: ``amount`` of the ``reserved`` ones that were there at its issue."""
 
     spot: Spot
     amount: int
@@ -177,12 +177,13 @@ class Attachment:
 
 @dataclass(frozen=True, slots=True)
 class OrderOver:
-    """ORDERS_OVER: what an order has over a subject and an asset. A row that says nothing is not kept.
+    """ORDERS_OVER: an order's remaining effect on a subject and an asset. An empty row is not kept.
 
-    ``holds``, ``base``, ``takes`` and ``attached`` are about the account that the subject is. ``all_hold`` and
-    ``all_take`` are about all accounts of the party that the subject is; of the subject zeros, about everybody.
+    ``holds``, ``base``, ``takes`` and ``attached`` treat the subject as one account. ``all_hold`` and ``all_take``
+    treat it as a party with all its accounts, or as everybody if the subject is all zeros.
 
-    Written by hand: an attachment is stored flat, with its spot's bucket and reference beside its amounts.
+    The encoding is written by hand: an attachment is stored flat, with its spot's bucket and reference beside its
+    amounts.
     """
 
     table: ClassVar[Table] = Table.ORDERS_OVER
@@ -200,12 +201,12 @@ class OrderOver:
 
     @property
     def reaches_account(self) -> bool:
-        """Whether it says something about the account that the subject is."""
+        """Whether it has an effect on the subject as a single account."""
         return bool(self.holds or self.takes or self.attached)
 
     @property
     def reaches_all(self) -> bool:
-        """Whether it says something about all accounts of the subject."""
+        """Whether it has an effect on all accounts of the subject."""
         return bool(self.all_hold or self.all_take)
 
     def encode(self) -> bytes:
@@ -223,7 +224,7 @@ class OrderOver:
 
 @dataclass(frozen=True, slots=True)
 class NativeFreeze(PartRow):
-    """Under a party or account and a freeze of all its assets, until that ends. Only pos and dpos have these rows.
+    """Marks a party or account under a freeze of all its assets, until that ends. Only pos and dpos have these rows.
 
     They spare ``pay`` and ``stake`` the rows of ORDERS_OVER, which may be thousands, or lie under other accounts.
     """
@@ -236,20 +237,20 @@ class NativeFreeze(PartRow):
 
 
 def over_key(subject: bytes, asset: bytes, order: bytes) -> bytes:
-    """What lies over one subject is together."""
+    """Return a key of ORDERS_OVER. The rows of one subject sort together."""
     return subject + asset + order
 
 
 def name_of(order: bytes) -> str:
-    """How refusals name an order: `order` and the first eight digits of its identifier."""
+    """Return an order's name in refusals: `order` and the first eight digits of its identifier."""
     return f"order {order.hex()[:8]}"
 
 
-# What there is --------------------------------------------------------------------------------------------------------
+# Reading orders -------------------------------------------------------------------------------------------------------
 
 
 def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int]]:
-    """Where the units of a holding lie, by bucket, then by reference; no spot is empty."""
+    """Return (spot, amount) for each spot of a holding that has units, by bucket and then by reference."""
     free = books.holding(asset, account).free
     spots = [*locked_by(books, asset, account), *encumbrances_of(books, asset, account)]
     spots.sort(key=lambda spot: (spot[0].bucket, spot[0].reference))
@@ -257,7 +258,7 @@ def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int
 
 
 def accounts_under(books: Books, party: bytes) -> list[bytes]:
-    """Return a party's live accounts. ``order_too_wide`` if they are more than one order can reach."""
+    """Return a party's live accounts. Refuse with ``order_too_wide`` if they are more than one order can reach."""
     accounts = []
     for account in live_accounts_of(books, party):
         accounts.append(account)
@@ -267,7 +268,7 @@ def accounts_under(books: Books, party: bytes) -> list[bytes]:
 
 
 def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes, bytes, OrderOver]]:
-    """(order, subject, asset of the key, row) of all that lies over a holding: its account, its party, everybody."""
+    """Yield (order, subject, key's asset, row) of the orders over a holding's account, its party or everybody."""
     party = party_of(books, account)
     for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
         for named in (asset, EVERY_ASSET):
@@ -277,17 +278,17 @@ def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[byte
 
 
 def orders_over(books: Books, asset: bytes, account: bytes) -> tuple[bytes, ...]:
-    """The orders that reach a holding in whatever way, by identifier."""
+    """Return the sorted identifiers of all regulatory orders that cover a holding."""
     return tuple(sorted({order for order, _, _, _ in rows_over(books, asset, account)}))
 
 
-# What is to be taken --------------------------------------------------------------------------------------------------
+# Seizures -------------------------------------------------------------------------------------------------------------
 
 
 def attachments_of(
     books: Books, place: BlockContext, account: bytes, asset: bytes = b""
 ) -> list[tuple[bytes, bytes, OrderRow, OrderOver]]:
-    """(order, asset, its row, what it has) of the orders that wait for units in encumbrances of an account, by age."""
+    """Return (identifier, asset, order, row) of the orders that wait for an account's encumbered units, by age."""
     found = []
     for key, row in books.rows(OrderOver, account + asset):
         if row.attached:
@@ -299,7 +300,7 @@ def attachments_of(
 
 
 def attached_to(books: Books, asset: bytes, account: bytes) -> dict[Spot, int]:
-    """How many of the units in each spot of a holding orders wait for already; no entry where there are none."""
+    """Return the units that orders already wait for in each spot of a holding. Spots without any are omitted."""
     attached: dict[Spot, int] = {}
     for _, row in books.rows(OrderOver, account + asset):
         for item in row.attached:
@@ -310,7 +311,7 @@ def attached_to(books: Books, asset: bytes, account: bytes) -> dict[Spot, int]:
 def takes_of(
     books: Books, place: BlockContext, asset: bytes, account: bytes
 ) -> list[tuple[bytes, bytes, bytes, OrderRow, OrderOver]]:
-    """(order, subject, asset of the key, its row, what it has) of the orders that take what comes in, by age."""
+    """Return (identifier, subject, key's asset, order, row) for each order that seizes incoming units, oldest first."""
     found = []
     for identifier, subject, named, row in rows_over(books, asset, account):
         if (row.all_take and not is_segregated(books, place, account)) or (row.takes and subject == account):
@@ -321,15 +322,15 @@ def takes_of(
     return sorted(found, key=lambda item: (item[3].entered_height, item[0]))
 
 
-# Changing it ----------------------------------------------------------------------------------------------------------
+# Changing orders ------------------------------------------------------------------------------------------------------
 
 
 def change_over(
     books: Books, place: BlockContext, identifier: bytes, subject: bytes, asset: bytes, row: OrderOver
 ) -> None:
-    """Writes what an order has over a subject from now on, and keeps flags and the order's own list in step.
+    """Write an order's remaining effect on a subject, and update the flags and the order's own list of rows.
 
-    An order that takes and has nothing left to wait for is executed.
+    A seizing order that has nothing left to wait for is marked as executed.
     """
     order = books.row(OrderRow, identifier)
     assert order is not None, "the state is broken: what lies over a holding is no order"
@@ -354,7 +355,7 @@ def change_over(
 
 
 def end_order(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
-    """Takes away all that is left of an order."""
+    """End an order with this status: delete its remaining effects, and update the flags."""
     books.put(OrderRow, identifier, replace(_ended(books, place, identifier, order, status), over=()))
     wide, narrow = [], {}
     for subject, asset in order.over:
@@ -381,7 +382,7 @@ def _ended(books: Books, place: BlockContext, identifier: bytes, order: OrderRow
 
 
 def _refresh_all(books: Books, subject: bytes, asset: bytes) -> None:
-    """Sets or clears the flags of all accounts of a party, or of an asset that an order is about for everybody."""
+    """Update the flag ORDERED on all accounts of a party, or on an asset if the subject is everybody."""
     if subject == NOBODY:
         reached = any(True for _ in books.rows(OrderOver, NOBODY + asset))
         set_asset_flag(books, asset, AssetFlag.ORDERED, reached)
@@ -400,14 +401,14 @@ def _reaches_party(books: Books, party: bytes) -> bool:
 
 
 def refresh_account(books: Books, account: bytes) -> None:
-    """Sets or clears an account's flag by what lies over it and its party: after orders change, and owners do."""
+    """Update an account's flag ORDERED from the orders over it and its party, after orders or its owner change."""
     party = party_of(books, account)
     reached = _reaches_account(books, account) or (party is not None and _reaches_party(books, party))
     set_account_flag(books, account, AccountFlag.ORDERED, reached)
 
 
 def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
-    """Refuse another account to a party that has ``count``, if an order holds one quantity over as many as it may."""
+    """Refuse a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts while an order holds one quantity over them."""
     if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
         for key, row in books.rows(OrderOver, party):
             if 0 < row.all_hold < EVERYTHING:
@@ -425,7 +426,7 @@ def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) ->
 def taking(
     books: Books, place: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:
-    """Free units to the order's target; what it has no room for (below 2^64 in all) stays."""
+    """Yield the movement of free units to the order's target. Units that would take it to 2^64 or more stay."""
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
         note_seized(books, place, asset, [order.seized(account, order.target, amount)])

@@ -38,15 +38,15 @@ __all__ = [
 ]
 
 MOST_ACCOUNTS: Final = 4_096
-"""Most accounts of one party. An order over a party reaches so many, so none puts itself beyond it by having more."""
+"""The limit on a party's accounts. An order over a party reaches this many, so no party can evade it with more."""
 SUPERVISORY_ROLES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
-"""Offices that can end at once. Open trades and customers' accounts rest on the others."""
+"""The roles that can be ended at once. Open trades and customers' accounts depend on the other roles."""
 _VOTED_POWERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("voted_powers"))
 
 
 @dataclass(frozen=True, slots=True)
 class Owner(TableRow):
-    """OWNERS: whose an account is, and who keeps it. ``upper`` is ``NOBODY`` at the top of the custody chain."""
+    """OWNERS: an account's owner and custodian. ``upper`` is ``NOBODY`` at the top of the custody chain."""
 
     table: ClassVar[Table] = Table.OWNERS
 
@@ -59,13 +59,13 @@ class Owner(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class PartyAccount(TableRow):
-    """PARTY_ACCOUNTS: the accounts of one party are neighbours; the row says nothing, its key says all."""
+    """PARTY_ACCOUNTS: the index of accounts by party. The key holds all its data."""
 
     table: ClassVar[Table] = Table.PARTY_ACCOUNTS
 
 
 def party_of(books: Books, account: bytes) -> bytes | None:
-    """The party to which an account belongs; None where nobody has said so."""
+    """Return the party that owns an account, or None if none is registered."""
     owner = books.row(Owner, account)
     if owner is not None:
         return owner.owner
@@ -73,22 +73,22 @@ def party_of(books: Books, account: bytes) -> bytes | None:
 
 
 def holder_of(books: Books, account: bytes) -> bytes:
-    """Who counts as the holder of what is in an account: its party, or the account itself where nobody is known."""
+    """Return the holder of an account's units: its party, or the account itself if it has none."""
     return party_of(books, account) or account
 
 
 def same_party(books: Books, one: bytes, two: bytes) -> bool:
-    """Whether two accounts are one, or belong to one party."""
+    """Return whether two accounts are one, or belong to one party."""
     return one == two or holder_of(books, one) == holder_of(books, two)
 
 
 def party_named(books: Books, party: bytes) -> Party | None:
-    """The entry of a party, by the account that it is."""
+    """Return a party's entry, given its own account; None if that account is not a party."""
     return books.row(Party, party)
 
 
 def require_party(books: Books, account: bytes) -> Party:
-    """The entry of the party to which an account belongs; ``unknown_party`` otherwise."""
+    """Return the entry of the party that owns an account, or refuse with ``unknown_party``."""
     party = party_of(books, account)
     row = None if party is None else books.row(Party, party)
     if row is None:
@@ -97,7 +97,7 @@ def require_party(books: Books, account: bytes) -> Party:
 
 
 def has_role(books: Books, account: bytes, role: Role) -> bool:
-    """Whether the account belongs to a party of this role."""
+    """Return whether the account belongs to a party of this role."""
     party = party_of(books, account)
     row = None if party is None else books.row(Party, party)
     return row is not None and role in roles_in_force(books, row)

@@ -67,14 +67,14 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 MOST_PERMISSIONS: Final = 256
-"""Most permissions of a network: every operation of the market reads them all."""
+"""The limit on a network's permissions, since every market operation reads them all."""
 
 PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, tx.Redeem))
-"""Plain operations, for which a guard asks; others below 32 need no permission of the ledger."""
+"""The basic operations whose permissions a guard checks. Other codes below 32 need no permission."""
 
 ASSET_PAGE: Final = 64
 _FIRST_MARKET_CODE: Final = 32
-"""Code from which on operations are the market's, and their rules ask for permission."""
+"""The first code of the market's operations, whose rules check permissions themselves."""
 _ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
 
 
@@ -96,7 +96,7 @@ class Permission(TableRow):
     until_ms: int
 
     def covers(self, operation: int, instrument_class: str, register: bytes) -> bool:
-        """Whether an operation on an asset of this class and register is in scope."""
+        """Return whether an operation on an asset of this class and register is in scope."""
         return (
             operation in self.operations
             and instrument_class.startswith(self.instrument_class)
@@ -104,7 +104,7 @@ class Permission(TableRow):
         )
 
     def weigh(self, actor: bytes, party: bytes | None, roles: tuple[str, ...], amount: int, time_ms: int) -> str:
-        """Why it does not concern an actor and amount at a time; empty where it does."""
+        """Return why this permission does not apply to an actor and amount at a time; empty if it applies."""
         if self.party and self.party not in (actor, party):
             return "concerns another party"
         if self.role and _ROLE_NAMES[self.role] not in roles:
@@ -119,7 +119,7 @@ class Permission(TableRow):
 
 
 _decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
-"""Rows are values: the same bytes are the same permission, whichever state they were read from."""
+"""Decodes a permission, with a cache. The same bytes give the same permission in any state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ class Weighed:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Whether an actor may do something, the name of the rule that says so, and all that was weighed for it."""
+    """The result of a permission check: whether it is allowed, the deciding rule, and the permissions evaluated."""
 
     allowed: bool
     rule: str
@@ -162,21 +162,21 @@ class Decision:
 
 
 def permission_key(name: str) -> bytes:
-    """The name in UTF-8, filled up with zero bytes to 32."""
+    """Return a permission's name in UTF-8, padded with zeros to 32 bytes."""
     data = name.encode()
     assert len(data) <= 32, "the name of a permission is too long"
     return data.ljust(32, b"\0")
 
 
 def permissions_of(books: Books) -> Iterator[tuple[str, Permission]]:
-    """All permissions with their names, in the order of these."""
+    """Yield (name, permission) for all permissions, sorted by name."""
     for key, row in books.rows(_Stored):
         yield key.rstrip(b"\0").decode(), row.permission
 
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
-    """A row of PERMISSIONS as it is read: decoded once for as long as it stays the same."""
+    """A row of PERMISSIONS whose decoding is cached for as long as its bytes stay the same."""
 
     table: ClassVar[Table] = Table.PERMISSIONS
 
@@ -200,12 +200,12 @@ def require(
     register: bytes | None = None,
     amount: int = 0,
 ) -> str:
-    """The name of the rule that lets the actor do this; ``not_permitted``, with the name of the one that does not.
+    """Return the name of the rule that allows the actor this operation, or refuse with ``not_permitted``.
 
-    ``register`` is that of the asset where none is given.
+    The refusal names the rule that forbids it. ``register`` defaults to that of the asset.
     """
     if operation in OPERATIONS and article_of(operation).open_to_all and books.is_empty(Table.PERMISSIONS):
-        return article_of(operation).name  # As in most networks: there is nothing to be weighed.
+        return article_of(operation).name  # The usual case: there are no permissions to evaluate.
     decision = explain(
         books, place, actor, operation, asset=asset, register=register, amount=amount, with_weighed=False
     )
@@ -225,7 +225,7 @@ def explain(
     amount: int = 0,
     with_weighed: bool = True,
 ) -> Decision:
-    """The decision that ``require`` acts upon, as a value."""
+    """Return the ``Decision`` on which ``require`` acts, without refusing."""
     if operation not in OPERATIONS:
         return Decision(False, f"operation {operation}", "there is no such operation", "", None, ())
     if register is None and asset is not None:
@@ -289,7 +289,7 @@ def _missing(article: Article) -> str:
 
 
 def is_permissioned(books: Books, asset: bytes, instrument_class: str | None = None) -> bool:
-    """Whether a permission names a plain operation on this asset: then it carries the flag PERMISSIONED."""
+    """Return whether a permission covers a basic operation on this asset, which then has the flag PERMISSIONED."""
     if instrument_class is None:
         instrument_class = class_of(books, asset)
     rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
@@ -302,7 +302,7 @@ def presumed_flags(books: Books) -> int:
 
 
 def flags_at_birth(books: Books, asset: bytes) -> int:
-    """The flags with which an asset begins that nobody has described yet."""
+    """Return the permission flags of a new asset, which has no description yet."""
     return int(AssetFlag.PERMISSIONED) if is_permissioned(books, asset, "") else 0
 
 
@@ -356,7 +356,7 @@ def _flag_assets(
 
 
 def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
-    """Sets it for one who may. ``by`` is ``NOBODY`` where governance does. A trial flags no assets."""
+    """Create or replace a permission for an authorised sender, ``NOBODY`` for governance. A trial flags no assets."""
     key = permission_key(operation.name)
     if operation.party and books.row(Party, operation.party) is None:
         raise Refused(Reason.UNKNOWN_PARTY)
@@ -384,7 +384,7 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
 
 
 def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
-    """Takes it away, whoever has set it."""
+    """Delete a permission, whoever has set it."""
     present = require_permission(books, name)
     before = _plain_scopes(books)
     books.put(Permission, permission_key(name), None)

@@ -34,11 +34,11 @@ from p2pledger.primitives.responses.confidential import PoolKeys
 ZERO: Final = bytes(32)
 """The scalar 0, and the identity point."""
 _RECORDED: Final = frozenset(each.code for each in (EnterPool, WithdrawNote, PayPoolIncome, PayObligation))
-"""The operations whose rules record why units enter a pool's account."""
+"""The operations whose own rules record why units enter a pool's account."""
 
 
 class PoolStatus(IntEnum):
-    """The numbers are stored in rows."""
+    """A confidential pool's status. The numbers are stored in rows."""
 
     OPEN = 0
     CLOSING = 1
@@ -47,7 +47,7 @@ class PoolStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Pool(PartRow):
-    """Under an asset. The commitments of its ``notes`` sum to ``units`` G + ``offset`` H - ``seized``.
+    """An asset's confidential pool. The commitments of its ``notes`` sum to ``units`` G + ``offset`` H - ``seized``.
 
     ``key_holder`` is the depository that registered the keeper's key. After the action ``redemption`` has paid the
     pool, its units no longer exist, and are claims to ``proceeds`` in ``money``. A closed pool keeps its row, like its
@@ -73,10 +73,10 @@ class Pool(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Income(PartRow):
-    """Under a pool's asset and a corporate action, until all that the pool has received from it is distributed.
+    """A pool's undistributed income, by its asset and a corporate action. It is deleted once all is distributed.
 
-    The arrears of a redemption stand under the issuer's obligation, apart from the money of redeemed notes. Income
-    that the keeper is distributing stands under ``collected_id``.
+    The arrears of a redemption are keyed by the issuer's obligation, apart from the money of redeemed notes. Income
+    that the keeper is distributing is keyed by ``collected_id``.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -91,7 +91,7 @@ class Income(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PoolFreeze(PartRow):
-    """Under a party or account and a freeze over it that does not catch later credits, until that ends.
+    """Extends a freeze that does not catch later credits to its subject's notes, by subject and freeze, until it ends.
 
     Such a freeze is spread over the public holdings, but covers the subject's notes too. ``asset`` is empty for all.
     """
@@ -145,20 +145,20 @@ def cover_notes(books: Books, order: bytes, subject: bytes, asset: bytes) -> boo
 
 
 def require_unpooled(books: Books, asset: bytes, what: str) -> None:
-    """Refuse something that must know every holder. ``asset`` may be an instrument, for all of its registers."""
+    """Refuse a feature that must know every holder of a pooled asset. An instrument covers all its registers."""
     for key, pool in books.rows(Pool, Pool.prefix(asset)):
         if pool.status is not PoolStatus.CLOSED:
             raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while {asset_text(key[1:17])} has a pool")
 
 
 def require_no_pool_income(books: Books, what: str) -> None:
-    """Refuse something that must know every holder of a money. Even a closed pool may still receive income."""
+    """Refuse a feature that must know every holder of a money while any pool exists: even a closed one gets income."""
     for key, _ in books.rows(Pool):
         raise Refused(Reason.ASSET_IS_POOLED, f"no {what}: {asset_text(key[1:17])} has a pool")
 
 
 def require_no_pool_account(books: Books, *accounts: bytes) -> None:
-    """Refuse with ``pool_account``. An account that does not exist passes, as it does under earlier rules."""
+    """Refuse a pool's account with ``pool_account``. One that does not exist passes, as it does under earlier rules."""
     if any(pooled_asset(each) and books.account(each) for each in accounts):
         raise Refused(Reason.POOL_ACCOUNT)
 

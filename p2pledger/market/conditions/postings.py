@@ -60,7 +60,7 @@ class PostingRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Listed(PartRow):
-    """Under a security and an identifier: a posting that everybody may answer."""
+    """Keyed by a security and an identifier: a posting that everybody may answer."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 191
@@ -68,7 +68,7 @@ class Listed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PostingOf(PartRow):
-    """Under an account and an identifier: a posting by that account, or to it."""
+    """Keyed by an account and an identifier: a posting by that account, or to it."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 192
@@ -76,7 +76,7 @@ class PostingOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Negotiation(PartRow):
-    """Under an indication or request and a dealer: the one open quote between them, from either side."""
+    """Keyed by an indication or request and a dealer: the one open quote between them, from either side."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 193

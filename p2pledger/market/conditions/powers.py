@@ -40,7 +40,7 @@ __all__ = ["TABLE", "Outcome", "missing_cells", "render"]
 
 
 class Outcome(IntEnum):
-    """What becomes of a unit that an order reaches. The list is closed; the numbers stand in rows."""
+    """The effect of a regulatory order on a unit. The list is closed, and the numbers are stored in rows."""
 
     EFFECTIVE_NOW = 0
     EFFECTIVE_WHEN_ENCUMBRANCE_ENDS = 1
@@ -50,7 +50,7 @@ class Outcome(IntEnum):
 
     @property
     def words(self) -> str:
-        """For people, such as `effective now`."""
+        """The outcome as display text, such as `effective now`."""
         return self.name.lower().replace("_", " ") + (" (out_of_reach)" if self is Outcome.REFUSED else "")
 
 
@@ -104,7 +104,7 @@ TABLE: Final[Mapping[tuple[Bucket, Power], Outcome]] = MappingProxyType(
         (Bucket.COMMITTED, Power.RELEASE): _NOW,
     }
 )
-"""What becomes of a unit in a bucket under a power."""
+"""The outcome for each bucket and power."""
 
 
 def missing_cells(
@@ -112,7 +112,7 @@ def missing_cells(
     buckets: Iterable[IntEnum] = Bucket,
     powers: Iterable[IntEnum] = Power,
 ) -> list[str]:
-    """The cells of the product that a table lacks, and those that it has beyond it, in words. Empty: it is complete."""
+    """Return a description of each missing or surplus cell of a table of buckets by powers; empty if it is complete."""
     product = {(bucket, power): f"{bucket.name} x {power.name}" for bucket in buckets for power in powers}
     lacking = [f"no cell {name}" for cell, name in product.items() if cell not in table]
     return lacking + [f"a cell {cell} of no bucket or power" for cell in table if cell not in product]
@@ -123,7 +123,7 @@ assert not _MISSING, f"the table of powers is not complete: {', '.join(_MISSING)
 
 
 def render() -> str:
-    """The table as text: a row for each bucket, a column for each power. It is also valid Markdown."""
+    """Return the table as Markdown text, with a row for each bucket and a column for each power."""
     head = ["bucket", *(power.name.lower().replace("_", " ") for power in Power)]
     rows = [[bucket.name.lower(), *(TABLE[bucket, power].words for power in Power)] for bucket in Bucket]
     widths = [max(len(row[column]) for row in [head, *rows]) for column in range(len(head))]

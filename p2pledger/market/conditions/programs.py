@@ -25,7 +25,7 @@ _OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
 
 @dataclass(frozen=True, slots=True)
 class ProgramRow(PartRow):
-    """Under a program: what a run needs to know. It stays, like the account. Only a finished program has an heir."""
+    """The data that a program's run needs. The row stays, like the account. Only a finished program has an heir."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 0
@@ -55,7 +55,7 @@ def require_no_program(books: Books, account: bytes) -> None:
 
 
 def programs_last(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
-    """Return a party's other accounts and its programs. An order exhausts the first: the second hold others' units."""
+    """Split a party's accounts into ordinary ones and programs, which hold for others and so are reached last."""
     groups: tuple[list[bytes], list[bytes]] = [], []
     for account in accounts:
         groups[is_program(books, account)].append(account)

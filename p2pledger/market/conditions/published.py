@@ -40,7 +40,7 @@ _LAST_DAY: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class PublishedValue(PartRow):
-    """Under a publisher, the SHA-256 of a name, and a day, counted backwards: so the newest comes first."""
+    """A published value, by publisher, SHA-256 of its name, and day. Days count backwards: the newest is first."""
 
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 4
@@ -51,12 +51,12 @@ class PublishedValue(PartRow):
 
 
 def published_key(publisher: bytes, name: str, day: int) -> bytes:
-    """The key of what a publisher says of a day."""
+    """Return the key of a publisher's value for a name and a day."""
     return PublishedValue.key(series_of(publisher, name), _backwards(day))
 
 
 def series_of(publisher: bytes, name: str) -> bytes:
-    """Return the 64 bytes under which a publisher's values of one name stand."""
+    """Return the 64-byte key prefix of a publisher's values of one name."""
     return publisher + name_digest(name)
 
 
@@ -93,12 +93,12 @@ def _backwards(day: int) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Published(Observed):
-    """What a contract is told on the ledger: by the first of its publishers who is not silent."""
+    """A contract's source of prices and rates on the ledger: the first of its publishers that has a value."""
 
     books: Books | None = None
     publishers: tuple[bytes, ...] = ()
     greatest_age: int = 0
-    """In days."""
+    """The maximum age of a value, in days."""
     basis_ms: int = 0
     """Prices of assets are for their units as they were at this time; 0: as they are now."""
     money: str = ""
@@ -107,7 +107,7 @@ class Published(Observed):
     """Reorganisations from this time on are disregarded."""
 
     def value(self, code: str, moment: int, term: str) -> int:
-        """The newest value up to the day of a moment. InvalidInput ``not_observed`` if none is young enough."""
+        """Return the newest value up to a moment's day. Raise InvalidInput ``not_observed`` if none is recent."""
         day, assets = moment // DAY, assets_named(str(code))  # Rules version 4 admits terms without a code.
         if not assets:
             return number_of(self._newest(code, day, term).value)

@@ -8,7 +8,7 @@ The work spreads over blocks, so the asset's register is *closed* (flag CLOSED) 
 also closed while a record date waits for an earlier event (``features/corporate_actions/event_order.py``). A closed
 register first *waits*, with all units as they were, and then *converts*:
 
-    what reads the asset's row             while it waits                       while it converts
+    reader of the asset's row              while it waits                       while it converts
     an ordinary transaction                ``register_closed``                  ``register_closed``
     an operation that is open in a stop    accepted, if no units change hands   ``register_closed``
     a regulatory order                     accepted                             ``features/orders/deferral.py``
@@ -47,7 +47,7 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 
 @dataclass(frozen=True, slots=True)
 class Closure(PartRow):
-    """Under an asset with the flag CLOSED: the action that has closed its register.
+    """Keyed by an asset with the flag CLOSED: the action that has closed its register.
 
     The asset's record dates up to ``record_ms`` have ended, and later ones wait.
     """
@@ -91,7 +91,7 @@ class Converting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Involved(PartRow):
-    """Under a security and an unfinished action: a reorganisation of it, or an action that pays in it."""
+    """Keyed by a security and an unfinished action: a reorganisation of it, or an action that pays in it."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 22
@@ -99,7 +99,7 @@ class Involved(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Reorganised(PartRow):
-    """Under an asset and the end of a record date (8 bytes): a mandatory reorganisation that has taken effect.
+    """Keyed by an asset and the end of a record date (8 bytes): a mandatory reorganisation that has taken effect.
 
     It is standing data, by which older prices, trades and debts are converted. ``circulating`` is the supply before it.
     """
@@ -113,7 +113,7 @@ class Reorganised(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class EarlierChange(PartRow):
-    """Under an asset and the time of a ``Reorganised`` row, or ``U64_MAX``: the time of the row before it.
+    """Keyed by an asset and the time of a ``Reorganised`` row, or ``U64_MAX``: the time of the row before it.
 
     Proofs cover single rows and no scans, so an audit trail follows this chain.
     """
@@ -126,7 +126,7 @@ class EarlierChange(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Followed(PartRow):
-    """Under the hash of a table and key: a row that is in new units already. It is deleted with the reorganisation."""
+    """Marks a row that is in new units already, by the hash of its table and key, until the reorganisation ends."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 24
@@ -145,7 +145,7 @@ def followed_kind(scope: bytes) -> type[PartRow]:
 
 
 class Term(NamedTuple):
-    """An outturn in smallest units: so many new ones for an old one, and so much money for a new one's fraction."""
+    """An outturn in smallest units: the new units for each old one, and the money for a new unit's fraction."""
 
     asset: bytes
     ratio: Fraction
@@ -154,7 +154,7 @@ class Term(NamedTuple):
 
 
 class Credit(NamedTuple):
-    """What a position receives. ``fraction`` is the part of a smallest new unit for which this money is paid."""
+    """An amount that a position receives. ``fraction``: the part of a smallest new unit that this money pays for."""
 
     asset: bytes
     amount: int
@@ -218,7 +218,8 @@ class Change:
         return not self.kept or is_reverse_split or self.terms.kind is ReorganisationKind.SPIN_OFF
 
     def credits(self, units: int, called: int | None = None) -> list[Credit]:
-        """Return all that replaces so many units, what is kept of the asset first. Amounts may exceed 64 bits.
+        """Return the credits that replace ``units``, starting with the kept units of the asset. They may exceed 64
+        bits.
 
         In a partial call, ``called`` of them are repaid; by default their share, rounded to the nearest unit.
         """
@@ -235,7 +236,7 @@ class Change:
         return credits
 
     def outturn(self, units: int, called: int | None = None) -> dict[bytes, int]:
-        """Return what replaces a claim to so many units, by asset, the asset itself first. Zeros are left out."""
+        """Return the amounts that replace a claim to ``units``, by asset, the asset itself first. Zeros are omitted."""
         found: dict[bytes, int] = {}
         for asset, amount, *_ in self.credits(units, called):
             if amount:
@@ -244,7 +245,7 @@ class Change:
 
     @property
     def ratios(self) -> dict[bytes, Fraction]:
-        """What one old unit becomes, by asset and without rounding. Zeros are left out."""
+        """The units of each asset that one old unit becomes, without rounding. Zeros are left out."""
         ratios = {self.asset: self.kept} | {each.asset: each.ratio * self.called for each in self.parts}
         return {asset: ratio for asset, ratio in ratios.items() if ratio}
 
@@ -253,7 +254,7 @@ class Change:
         return self.credits(units)[0].amount
 
     def in_spot(self, books: Books, account: bytes, spot: Spot) -> dict[bytes, int]:
-        """Return what a spot holds of the asset and of ``others``, including amounts that it held before.
+        """Return a spot's amounts of the asset and of ``others``, including amounts that it held before.
 
         Use this for encumbered units: a partial call draws up to one unit more or less than ``outturn`` says.
         """
@@ -333,7 +334,7 @@ def outturn_since(
     round_calls: Callable[[Fraction], int] | None = None,
     convert: Callable[[Change, int], dict[bytes, int]] = Change.outturn,
 ) -> Counter[bytes]:
-    """Return what a claim to so many units at a past time has become, by asset.
+    """Return the amounts, by asset, that a claim to ``units`` at a past time has become.
 
     ``round_calls`` rounds its share of each partial call; by default ``convert`` gives each step's outturns.
     """

@@ -49,16 +49,16 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 MAX_RESTRICTED: Final = 4_096
-"""The restricted shares of a network. Registering an account reads its holding of each."""
+"""The limit on a network's restricted shares, since registering an account reads its holding of each."""
 _RESTRICTED: Final = int(AssetFlag.RESTRICTED)
 _RESERVING: Final = frozenset({OfferSale.code, TagAlong.code, ConsentToDrag.code})
 _UNENCUMBERED: Final = (Bucket.FREE, Bucket.LOCKED)
-"""A lock passes no title: its controller can only release the units to their owner."""
+"""The buckets that give no right to the units. A lock's controller can only release them to their owner."""
 
 
 @dataclass(frozen=True, slots=True)
 class RestrictionRow(PartRow):
-    """Under a share: its terms in force, in which ``founders`` are holders and may have grown.
+    """A restricted share's terms in force. Its ``founders`` are holders, and sales may have added to them.
 
     ``version`` counts the changes to the terms, so that approvers sign against those they have seen. ``delivered`` is
     the used part of ``terms.issuable``. ``takeover`` is the merger of the last agreed drag-along, if any, whose money
@@ -78,7 +78,7 @@ class RestrictionRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RestrictedShare(PartRow):
-    """Under a share, with its issuer's account and the start of its restrictions. The list is cheap to read."""
+    """The list of restricted shares, with each one's issuer and the start of its restrictions. It is cheap to read."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 41

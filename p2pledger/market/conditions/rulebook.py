@@ -69,7 +69,7 @@ BOOK: Final[Mapping[str, Article]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class ArticleRow(PartRow):
-    """By the name of an article: the roles to which a vote has granted it."""
+    """Keyed by the name of an article: the roles to which a vote has granted it."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 3
@@ -78,20 +78,20 @@ class ArticleRow(PartRow):
 
 
 def as_voted(books: Books, article: Article) -> Article:
-    """The article as it stands in this network. The core judges none that names roles."""
+    """Return the article with the roles that votes have set. The core evaluates no article that names roles."""
     row = books.row(ArticleRow, ArticleRow.key(article.name.encode())) if article.roles else None
     return article if row is None else replace(article, roles=tuple(map(Role, row.roles)))
 
 
 def name_of(code: int) -> str | None:
-    """The name of the operation of a code; None where there is none."""
+    """Return the name of the operation with this code, or None."""
     kind = OPERATIONS.get(code)
     return None if kind is None else operation_name(kind)
 
 
 @cache
 def article_of(code: int) -> Article:
-    """The article under which an operation stands. AssertionError where the rulebook is silent."""
+    """Return the article that governs an operation. Raise AssertionError if it has none."""
     name = name_of(code) or ""
     assert name in BOOK, f"the rulebook says nothing about operation {code} ({name})"
     return BOOK[name]

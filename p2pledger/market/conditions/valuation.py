@@ -36,11 +36,11 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 __all__ = ["Valuation", "is_haircut"]
 
 _LAPSE_PRICE_DAYS: Final = 7
-"""Trading in rights ends some days before their deadline, so their last price may be this old."""
+"""The maximum age in days of a lapsing right's price. Trading in rights ends some days before their deadline."""
 
 
 def is_haircut(rate: int) -> bool:
-    """Whether an encoded rate is at least 0 % and below 100 %."""
+    """Return whether an encoded rate is at least 0 % and below 100 %."""
     return NO_RATE <= rate < NO_RATE + BILLION
 
 
@@ -59,7 +59,7 @@ def with_outturns(
 
 @dataclass(frozen=True, slots=True)
 class Valuation:
-    """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` where none is young enough."""
+    """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` if none is recent enough."""
 
     books: Books
     told: Observed
@@ -85,7 +85,7 @@ class Valuation:
         return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
-        """Nobody quotes a bond that is being redeemed. A unit of it is worth the money that waits for it."""
+        """Return the price of a bond in redemption, which nobody quotes: the money that waits for each unit."""
         if require_asset(self.books, asset).flags & AssetFlag.MATURED:
             for identifier in open_actions_of(self.books, asset):
                 row = require_action(self.books, identifier)
@@ -99,7 +99,7 @@ class Valuation:
         return int(units * self.price(asset, haircut)) if units else 0
 
     def units_for(self, asset: bytes, amount: int, most: int, haircut: int = NO_RATE) -> int:
-        """The fewest units that are worth an amount; ``most`` where so many are not."""
+        """Return the fewest units that are worth ``amount``, but at most ``most``."""
         if amount <= 0 or not most:
             return 0
         price = self.price(asset, haircut)
@@ -109,7 +109,7 @@ class Valuation:
 def owed_for(
     books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, publishers: tuple[bytes, ...] = ()
 ) -> dict[bytes, int]:
-    """Return what replaces a debt of so many units that were at the debtor's disposal.
+    """Return the amounts that replace a debt of ``units`` which were at the debtor's disposal.
 
     The debtor could sell or exercise rights before they lapse, and its creditor could not. So it owes their value, for
     which the parties may have agreed on ``publishers``. If the exercise is free it owes the first option, provided that
@@ -132,7 +132,7 @@ def owed_for(
 
 
 def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...]) -> Fraction | None:
-    """Return its last price in the money of the subscription, or else what its exercise gains; None if unknown."""
+    """Return a right's last price in the subscription money, or else the gain from exercising it; None if unknown."""
     terms, [share] = exercise.terms, exercise.parts
     for asset, ratio, cost in ((terms.asset, Fraction(1), Fraction(0)), (share.asset, share.ratio, exercise.price)):
         register = books.register(register_of(asset))
@@ -154,5 +154,5 @@ def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:
 def owed_since(
     books: Books, place: BlockContext, asset: bytes, units: int, time_ms: int, creditor: bytes
 ) -> Counter[bytes]:
-    """Return what such a debt of a past time has become, by asset."""
+    """Return the amounts, by asset, that a debt of ``units`` at a past time has become (see ``owed_for``)."""
     return outturn_since(books, asset, units, time_ms, convert=partial(owed_for, books, place, creditor=creditor))

@@ -17,7 +17,7 @@ __all__ = ["Venue", "is_on", "require_on", "venue_key", "venues_of"]
 
 @dataclass(frozen=True, slots=True)
 class Venue(TableRow):
-    """VENUES: whether a venue is on for an asset, and since when. Without a row it is off."""
+    """VENUES: whether a venue is enabled for an asset, and since when. Without a row it is disabled."""
 
     table: ClassVar[Table] = Table.VENUES
 
@@ -26,23 +26,23 @@ class Venue(TableRow):
 
 
 def venue_key(asset: bytes, venue: bytes) -> bytes:
-    """The venues of one asset are neighbours."""
+    """Return a venue's key. The venues of one asset sort together."""
     return asset + venue
 
 
 def is_on(books: Books, asset: bytes, venue: bytes) -> bool:
-    """Whether a venue, named by its party, may bring in trades of an asset."""
+    """Return whether a venue, named by its party, is enabled for an asset."""
     row = books.row(Venue, venue_key(asset, venue))
     return row is not None and row.on
 
 
 def require_on(books: Books, asset: bytes, venue: bytes) -> None:
-    """``venue_off`` otherwise."""
+    """Refuse with ``venue_off`` unless the venue is enabled for the asset."""
     if not is_on(books, asset, venue):
         raise Refused(Reason.VENUE_OFF, rule=f"venues of {asset_text(asset)}")
 
 
 def venues_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, Venue]]:
-    """(venue's party, row) of every venue about which something was said, in order."""
+    """Yield (party, row) for each venue that was ever enabled or disabled for an asset, in key order."""
     for key, row in books.rows(Venue, asset):
         yield key[16:], row

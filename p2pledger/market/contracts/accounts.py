@@ -1,4 +1,4 @@
-"""Money without an agreed end: CLM, which is called back, and UMP, which comes and goes."""
+"""Loans without a maturity: CLM (call money) and UMP (an account with deposits and withdrawals)."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ __all__ = ["CLM", "UMP"]
 
 
 def movement(contract: Contract, state: State, due: Due) -> int:
-    """PR: somebody takes money out, or brings some if the amount is negative."""
+    """PR: a withdrawal, or a deposit if the amount is negative."""
     return redeem(state, due.value)
 
 
 def call(contract: Contract, state: State, due: Due) -> int:
-    """XD: the lender calls his money back. Interest stops; with a notice, what is due so far waits for its end."""
+    """XD: the lender calls the loan. Interest stops; with a notice period, the accrued interest is paid at its end."""
     notice = contract.terms.xDayNotice
     if notice is not None and (notice.days or notice.months):
         state.exercise_amount, state.accrued = state.accrued, 0
@@ -41,14 +41,14 @@ def call(contract: Contract, state: State, due: Due) -> int:
 
 
 def interest(contract: Contract, state: State, due: Due) -> int:
-    """IP: all interest that was not capitalised."""
+    """IP: pay all interest that was not capitalised."""
     paid = state.accrued + state.exercise_amount
     state.accrued = state.exercise_amount = 0
     return paid
 
 
 def settlement(contract: Contract, state: State, due: Due) -> int:
-    """STD: the principal comes back after a call."""
+    """STD: repay the principal after a call."""
     return maturity(contract, state, due)
 
 
@@ -70,7 +70,7 @@ EVENTS: Final[dict[Do, str]] = {
 
 
 def _beginning(contract: Contract, state: State) -> None:
-    """Interest that accrued earlier counts if the terms name it."""
+    """Set the initial state. Interest from before the status date counts only if the terms state it."""
     if contract.terms.initialExchangeDate <= contract.terms.statusDate:
         lend(contract, state)
         state.accrued = contract.terms.accruedInterest or 0

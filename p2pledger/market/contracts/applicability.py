@@ -132,7 +132,7 @@ _DEPENDENCIES: Final = (
 )  # fmt: skip
 """Terms, and the terms or choices (``name=CHOICE``) of which they need at least one to have an effect."""
 _TOLERATED: Final = frozenset({"priceAtPurchaseDate", *_BASE_CYCLE})
-"""The standard's reference contracts give these without the term that they depend on."""
+"""The terms that the standard's reference contracts give without the term that they depend on."""
 _OVERRIDES: Final = (
     ("arrayCycleAnchorDateOfInterestPayment", _INTEREST_CYCLE),
     ("nextDividendPaymentAmount", ("marketObjectCodeOfDividends",)),
@@ -143,7 +143,7 @@ _NOT_OF_LEGS: Final = {
     "SWAPS": ("settlementCurrency", "purchaseDate", *LATE_PAYMENT),
     "CAPFL": ("settlementCurrency", "purchaseDate", *LATE_PAYMENT, *_LIMITS),
 }
-"""Terms that belong to the whole contract."""
+"""The terms that belong to the whole contract, and so not to its legs."""
 _NO_TIME: Final = (Cycle(0, 0), Cycle(0, 0, long_stub=True))
 _NO_TERMS: Final = Terms()
 

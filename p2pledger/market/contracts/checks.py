@@ -1,4 +1,4 @@
-"""What is wrong with terms, before anybody signs them: what is missing, and what contradicts something else."""
+"""Finds missing and contradictory terms, before a contract is signed."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ _NEEDS: Final = {
     "CEG": (),
     "CEC": (),
 }
-"""What a type cannot do without, besides what all need."""
+"""The terms that each contract type requires, besides those that all types require."""
 _ROLES: Final = {
     **dict.fromkeys((*_LENT, "CSH", "STK", "COM", "FXOUT"), ("RPA", "RPL")),
     **dict.fromkeys(("SWPPV", "SWAPS"), ("RFL", "PFL", "RF", "PF")),
@@ -79,7 +79,7 @@ _WITH: Final = (
     ("arrayCycleAnchorDateOfRateReset", "arrayRate"),
     ("arrayCycleAnchorDateOfRateReset", "arrayFixedVariable"),
 )
-"""Who agrees on the first term has to agree on the second."""
+"""Pairs of terms of which the first requires the second."""
 _ORDER: Final = (
     ("contractDealDate", "initialExchangeDate"),
     ("initialExchangeDate", "maturityDate"),
@@ -93,7 +93,7 @@ _ORDER: Final = (
     ("cycleAnchorDateOfRateReset", "maturityDate"),
     ("lifeFloor", "lifeCap"),
 )
-"""The first is never after, or above, the second."""
+"""Pairs of terms of which the first must not be later or greater than the second."""
 _POSITIVE: Final = (
     "notionalPrincipal",
     "notionalPrincipal2",
@@ -135,7 +135,7 @@ def effective_terms(terms: Terms, rules_version: int = NEWEST_RULES) -> Terms:
 
 
 def faults_of(terms: Terms, rules_version: int = NEWEST_RULES) -> Iterator[Fault]:
-    """All that is wrong with the terms of a contract, but not with those it is built on."""
+    """Yield the faults in a contract's terms, without those of its inner contracts."""
     return faults_of_effective(effective_terms(terms, rules_version), rules_version)
 
 
@@ -174,7 +174,7 @@ def _said(name: str, terms: Terms) -> str:
 
 
 def _alternatives(terms: Terms) -> Iterator[Fault]:
-    """What a type needs in one of several forms: an amortizer ends at a date, or when all is paid back."""
+    """Yield faults in terms that have alternatives: an amortizer needs either an end date or an instalment."""
     ends = [terms.maturityDate, terms.nextPrincipalRedemptionPayment]
     if terms.contractType == "ANN":
         ends.append(terms.amortizationDate)
@@ -207,7 +207,7 @@ def _are_loans(references: tuple[Reference, ...]) -> bool:
 
 
 def _lists(terms: Terms) -> Iterator[Fault]:
-    """Lists that belong together are equally long, and go forward."""
+    """Yield faults in array terms: related lists must be equally long, and their dates must ascend."""
     for anchors, *others in (
         (
             "arrayCycleAnchorDateOfPrincipalRedemption",

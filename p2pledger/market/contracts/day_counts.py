@@ -1,4 +1,4 @@
-"""Day counts as clocks: a day has a tick, a year so many of them, and interest runs from tick to tick.
+"""Day-count conventions as clocks: each day maps to a tick, a year has a fixed number, and interest accrues by tick.
 
     A360, A365    each day one tick                               360, 365 a year
     30E360        each month has 30 days                          360
@@ -10,7 +10,7 @@
     AAICMA        a day is its part of its own coupon period      12 times what divides by all lengths of a period
 
 So a fraction of a year is a difference of whole numbers over a whole number, and nothing is lost: under AAICMA, two
-coupons of a year are alike to the last digit. (AAICMA is the Actual/Actual of bonds, ICMA Rule 251; ACTUS lacks it.)
+coupons of a year are equal to the last digit. (AAICMA is the Actual/Actual of bonds, ICMA Rule 251; ACTUS lacks it.)
 Under 30A360 and 30U360 the count of a day depends on the start of its period, so their clocks need the accrual dates.
 """
 
@@ -41,21 +41,21 @@ __all__ = ["CONVENTIONS", "Clock", "clock_of"]
 Tick: TypeAlias = Callable[[int], int]
 _YEAR: Final = 365 * 366
 _DAYS: Final = 32_768
-"""Some ninety years."""
+"""The number of days whose ticks a clock caches: about ninety years."""
 _LONGEST: Final = 1_200
-"""Months of a coupon period."""
+"""The longest coupon period, in months."""
 
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """``tick``: of the day up to which interest runs at a moment."""
+    """A day-count convention. ``tick`` maps a moment to the tick of the day up to which interest has accrued."""
 
     tick: Tick
     per_year: int
 
 
 def _clock(tick: Tick, per_year: int, remembered: int = 1_024) -> Clock:
-    """A clock that works out the tick of each day once: many contracts pay on the same ones."""
+    """Return a clock that caches each day's tick, since many contracts pay on the same days."""
 
     @lru_cache(remembered)
     def of_moment(moment: int) -> int:
@@ -93,7 +93,7 @@ CONVENTIONS: Final = (*_PLAIN, "30E360ISDA", "AAICMA", *BY_ACCRUAL_DATES)
 
 @lru_cache(maxsize=256)
 def clock_of(convention: str, maturity: int | None, anchor: int, cycle: Cycle | None, *, end_of_month: bool) -> Clock:
-    """The clock of a day count. Interest is paid by ``cycle`` from ``anchor`` on; only AAICMA asks for that."""
+    """Return the clock of a day count. Only AAICMA uses ``anchor`` and ``cycle``, the schedule of interest payments."""
     if convention in BY_ACCRUAL_DATES:  # Within two days of ``clock_by_dates``, which takes over once they are known.
         return _PLAIN["30E360"]
     if convention == "30E360ISDA":
@@ -141,7 +141,10 @@ def _thirty_but(maturity: int) -> Tick:
 
 
 def _of_period(anchor: int, cycle: Cycle, to_end_of_month: bool) -> Clock:
-    """Regular periods go on in both directions, so that a first or last one of another length has its part of them."""
+    """Return the AAICMA clock of a coupon schedule.
+
+    Regular periods extend in both directions, so an irregular first or last period counts as its part of them.
+    """
     months, first = cycle.months, month_of(anchor // DAY)
     lengths = [MONTHS[month + months] - MONTHS[month] for month in range(48)]
     of_period = months * lcm(*range(min(lengths), max(lengths) + 1))

@@ -1,8 +1,8 @@
-"""The numbers of contracts: integers that count 10^-18, so that every node reckons alike.
+"""Fixed-point numbers for contracts: integers in units of 10^-18, so that every node computes the same result.
 
-An amount, a price, a rate and a factor are all such numbers: 3,000 is ``3000 * ONE``, five percent ``ONE // 20``. They
-grow as they need. One rule rounds: what a division leaves over is dropped downwards (``//``). Contracts are reckoned
-from one side, whoever asks, and the sign of the role comes last: both sides see the same digits.
+Amounts, prices, rates and factors all use them: 3,000 is ``3000 * ONE``, and five percent is ``ONE // 20``. Their size
+is unbounded. Every division rounds down (``//``). A contract is always computed from the same side, and the role's sign
+is applied last, so both sides see the same digits.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ __all__ = ["ONE", "number_of", "number_text", "times"]
 _PLACES: Final = 18
 ONE: Final = 10**_PLACES
 _MOST_DIGITS: Final = 24
-"""Digits before the point: more than any market has money, and few enough to stay small."""
+"""The limit on digits before the point: more than any real amount needs, while keeping the numbers small."""
 
 
 def times(number: int, factor: int) -> int:
-    """The product of two numbers."""
+    """Return the product of two fixed-point numbers, rounded down."""
     return number * factor // ONE
 
 
 def number_of(given: str) -> int:
-    """``0.05`` or ``1,050.25`` as an integer. ValueError for what is no number, or may be two, such as 1,5."""
-    mantissa, _, exponent = given.strip().lower().partition("e")  # programs write 0.0000001 as 1e-07
+    """Parse a text such as ``0.05`` or ``1,050.25``. Raise ValueError if it is no number, or is ambiguous like 1,5."""
+    mantissa, _, exponent = given.strip().lower().partition("e")  # other software writes 0.0000001 as 1e-07
     if exponent and not re.fullmatch(r"[+-]?\d{1,2}", exponent, re.ASCII):
         raise ValueError(f"{given.strip()!r} is no number")
     whole, _, fraction = plain_number(mantissa).partition(".")
@@ -39,7 +39,7 @@ def number_of(given: str) -> int:
 
 
 def number_text(number: int, places: int = _PLACES) -> str:
-    """The shortest text of a number, such as ``25.5``; ``places`` are the most decimals, halves away from zero."""
+    """Return a number's shortest text, such as ``25.5``, rounded to ``places`` decimals with halves away from zero."""
     unit = 10 ** (_PLACES - places)
     whole, fraction = divmod((abs(number) + unit // 2) // unit, 10**places)
     decimals = f"{fraction:0{places}d}".rstrip("0") if places else ""

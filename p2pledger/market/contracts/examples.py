@@ -1,4 +1,4 @@
-"""A contract of each type, as a file holds it: to begin with, and to change."""
+"""An example of each contract type in the file format, as a template for users."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ _TERMS: Final[dict[str, dict[str, Any]]] = {
 
 
 def example_of(type_: str) -> dict[str, Any]:
-    """What stands under the name of a contract in a file, with what has to be observed until it ends."""
+    """Return the file entry of an example contract, with the observed values that it needs until it ends."""
     return {
         "terms": {"contractType": type_} | _TERMS[type_],
         "to": "2029-12-31",

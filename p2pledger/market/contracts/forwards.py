@@ -1,4 +1,4 @@
-"""Deals whose day comes: FXOUT (two currencies), OPTNS (a right), FUTUR (a price)."""
+"""Contracts that settle on a future date: FXOUT (currency forward), OPTNS (option) and FUTUR (future)."""
 
 from __future__ import annotations
 
@@ -29,29 +29,29 @@ def purchase(contract: Contract, state: State, due: Due) -> int:
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is given up. It may be worth something to either side, so the price is what its holder gets."""
+    """TD: the position is terminated. It may have value for either side, so the price is signed for its holder."""
     return contract.sign * _for_quantity(contract, contract.terms.priceAtTerminationDate)
 
 
 def first_amount(contract: Contract, state: State, due: Due) -> int:
-    """MD of FXOUT: the one currency."""
+    """MD of FXOUT: pay the amount in the first currency."""
     return contract.terms.notionalPrincipal
 
 
 def second_amount(contract: Contract, state: State, due: Due) -> int:
-    """MD of FXOUT: the other one."""
+    """MD of FXOUT: pay the amount in the second currency."""
     return -contract.terms.notionalPrincipal2
 
 
 def difference(contract: Contract, state: State, due: Due) -> int:
-    """STD of FXOUT: what one currency is worth more than the other."""
+    """STD of FXOUT: settle in cash the difference between the values of the two amounts."""
     terms = contract.terms
     rate = contract.observed.value(f"{terms.currency2}/{terms.currency}", due.agreed, "currency2")
     return terms.notionalPrincipal - times(terms.notionalPrincipal2, rate)
 
 
 def expiry(contract: Contract, state: State, due: Due) -> int:
-    """MD: the last day. What is worth something is exercised."""
+    """MD: the contract expires, and is exercised if it is in the money."""
     if _worth(contract, due.agreed) > 0:
         state.exercised = due.time
     return 0
@@ -99,7 +99,7 @@ EVENTS: Final[dict[Do, str]] = {
 
 
 def _beginning(contract: Contract, state: State) -> None:
-    """A right may have been exercised already."""
+    """Set the initial state. The terms may say that the right has been exercised already."""
     state.exercised, state.exercise_amount = contract.terms.exerciseDate or 0, contract.terms.exerciseAmount
 
 

@@ -1,4 +1,4 @@
-"""Cover for other contracts: CEG (somebody vouches) and CEC (something is pledged)."""
+"""Credit enhancements for other contracts: CEG (a guarantee) and CEC (collateral)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ __all__ = ["CEC", "CEG"]
 
 
 def cover(contract: Contract, state: State, moment: int) -> int:
-    """What is covered at a moment: a part of the exposure, and never more than the collateral is worth."""
+    """Return the amount covered at a moment: a part of the exposure, and never more than the collateral is worth."""
     terms = contract.terms
     covered = terms.notionalPrincipal or sum(
         _exposure(contract, part, leg, moment) for part, leg in zip(contract.parts, state.legs, strict=True)
@@ -52,14 +52,14 @@ def acquisition(contract: Contract, state: State, due: Due) -> int:
 
 
 def fee(contract: Contract, state: State, due: Due) -> int:
-    """FP: a fixed fee, or what has accrued on what is covered."""
+    """FP: pay a fixed fee, or the fee that has accrued on the covered amount."""
     state.notional = cover(contract, state, due.agreed)
     accrued, state.fees = state.fees, 0
     return accrued if contract.fee_rate else contract.terms.feeRate or 0
 
 
 def exercise(contract: Contract, state: State, due: Due) -> int:
-    """XD: what is covered has failed, and the amount is fixed, with the part of a fixed fee since it was paid last."""
+    """XD: a covered contract has failed. Fix the amount to pay, and the part of a fixed fee since its last payment."""
     state.notional = cover(contract, state, due.agreed)
     state.exercised, state.exercise_amount = due.time, contract.sign * state.notional
     if due.value:
@@ -76,7 +76,7 @@ def settlement(contract: Contract, state: State, due: Due) -> int:
 
 
 def expiry(contract: Contract, state: State, due: Due) -> int:
-    """MD: nothing has failed."""
+    """MD: the cover expires without a credit event."""
     state.notional = 0
     return 0
 
@@ -119,7 +119,7 @@ def _schedule(contract: Contract) -> Iterator[Planned]:
 
 
 def _failure(contract: Contract, end: int) -> int:
-    """When the first of the covered contracts failed in a way that is covered; 0 if none has."""
+    """Return the time of the first covered credit event among the covered contracts; 0 if there is none."""
     terms = contract.terms
     names = {each.terms.contractID if each.terms else each.code for each in terms.referred("COVE")}
     failed = [
@@ -131,7 +131,7 @@ def _failure(contract: Contract, end: int) -> int:
 
 
 def _beginning(contract: Contract, state: State) -> None:
-    """What is covered runs along. It may have failed already."""
+    """Set the initial state, including the covered contracts, one of which may have failed already."""
     terms = contract.terms
     state.legs = tuple(part.beginning() for part in contract.parts)
     state.fees = terms.feeAccrued

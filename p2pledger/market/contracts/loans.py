@@ -1,12 +1,12 @@
 """Loans and bonds: PAM, LAM, NAM, ANN, LAX.
 
-    PAM   the principal comes back at maturity
-    LAM   it comes back in equal parts, with less interest each time
-    NAM   interest and principal together are one amount; what is left comes at maturity
-    ANN   the same, and the amount is set anew with each rate, so that nothing is left
+    PAM   the principal is repaid at maturity
+    LAM   it is repaid in equal parts, with less interest each time
+    NAM   interest and principal together are one amount; the rest is repaid at maturity
+    ANN   the same, and the amount is recomputed at each rate reset, so that nothing is left
     LAX   parts, rates and periods are all listed
 
-What happens to a loan is the same for all; they differ in their schedules, and in what the next redemption pays.
+All types share the same events. They differ in their schedules, and in the amount of each redemption.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ __all__ = ["ANN", "LAM", "LAX", "NAM", "PAM", "initial_exchange", "maturity", "r
 
 
 _BITS: Final = 96
-"""Binary places of what a later payment is worth, so that a shift is enough to round."""
+"""The binary places of a discount factor, so that rounding is a shift."""
 
 
-# Events, in the order of the standard. Interest has run up to each when it begins.
+# Events, in the order of the standard. Interest has accrued up to each when it begins.
 
 
 def initial_exchange(contract: Contract, state: State, due: Due) -> int:
@@ -49,12 +49,12 @@ def initial_exchange(contract: Contract, state: State, due: Due) -> int:
 
 
 def base_of(contract: Contract, state: State) -> int:
-    """What interest accrues on."""
+    """Return the amount on which interest accrues."""
     return state.base if contract.has_base else state.notional
 
 
 def lend(contract: Contract, state: State) -> None:
-    """The principal is with the borrower."""
+    """Set the state of a loan whose principal has been paid out."""
     terms = contract.terms
     state.rate = terms.nominalInterestRate or 0
     state.notional = terms.notionalPrincipal
@@ -63,28 +63,28 @@ def lend(contract: Contract, state: State) -> None:
 
 
 def fee(contract: Contract, state: State, due: Due) -> int:
-    """FP: a fixed fee, or what has accrued."""
+    """FP: pay a fixed fee, or the accrued fee."""
     accrued, state.fees = state.fees, 0
     return accrued if contract.fee_rate else contract.terms.feeRate or 0
 
 
 def redemption(contract: Contract, state: State, due: Due) -> int:
-    """PR of LAM: a part of the principal comes back."""
+    """PR of LAM: repay a part of the principal."""
     return redeem(state, state.redemption)
 
 
 def annuity(contract: Contract, state: State, due: Due) -> int:
-    """PR of NAM and ANN: what the fixed amount has above interest comes back. If it has less, the loan grows."""
+    """PR of NAM and ANN: repay the fixed instalment less the accrued interest. If that is negative, the loan grows."""
     return redeem(state, state.redemption - state.accrued)
 
 
 def listed_redemption(contract: Contract, state: State, due: Due) -> int:
-    """PR of LAX."""
+    """PR of LAX: repay the amount that the terms list for this date."""
     return redeem(state, due.value)
 
 
 def redeem(state: State, amount: int) -> int:
-    """Takes off what was paid back, which is never more than there is."""
+    """Reduce the principal by a repayment, at most to zero, and return the payment."""
     if state.accrued2 and amount > 0:
         undrawn = min(state.accrued2, amount)
         state.accrued2 -= undrawn
@@ -96,7 +96,7 @@ def redeem(state: State, amount: int) -> int:
 
 
 def prepayment(contract: Contract, state: State, due: Due) -> int:
-    """PP: the borrower pays back earlier than he has to."""
+    """PP: the borrower repays early."""
     return redeem(state, due.value)
 
 
@@ -120,13 +120,13 @@ def capitalisation(contract: Contract, state: State, due: Due) -> int:
 
 
 def fixed_rate(contract: Contract, state: State, due: Due) -> int:
-    """RRF: a rate that is known already."""
+    """RRF: reset the rate to a value that is known in advance."""
     state.rate = due.value
     return 0
 
 
 def rate_reset(contract: Contract, state: State, due: Due) -> int:
-    """RR: a rate that is observed, with a spread (``due.value``), within the limits of one step and of all of them."""
+    """RR: reset the rate to an observed one plus a spread (``due.value``), within its period and lifetime limits."""
     terms = contract.terms
     change = times(_reference_rate(contract, due), terms.rateMultiplier) + due.value - state.rate
     if terms.periodFloor is not None:
@@ -154,7 +154,7 @@ def _reference_rate(contract: Contract, due: Due) -> int:
 
 
 def amount_fixing(contract: Contract, state: State, due: Due) -> int:
-    """PRF: what an annuity pays each time is set so that nothing is left at its end."""
+    """PRF: fix an annuity's instalment so that the loan is paid off at its end."""
     state.redemption = _annuity_amount(contract, state, due.agreed)
     return 0
 
@@ -165,7 +165,7 @@ def purchase(contract: Contract, state: State, due: Due) -> int:
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is sold, likewise."""
+    """TD: the position is sold. Accrued interest is added as in ``purchase``."""
     price = contract.terms.priceAtTerminationDate + contract.sign * state.accrued
     state.notional = state.base = state.accrued = state.fees = 0
     return price - times(state.accrued2, state.notional_factor)
@@ -184,13 +184,13 @@ def scaling(contract: Contract, state: State, due: Due) -> int:
 
 
 def base_fixing(contract: Contract, state: State, due: Due) -> int:
-    """IPCB: interest accrues on the principal as it is now, until the next time."""
+    """IPCB: fix the interest calculation base at the present principal, until the next fixing."""
     state.base = state.notional
     return 0
 
 
 def maturity(contract: Contract, state: State, due: Due) -> int:
-    """MD: all that is left comes back."""
+    """MD: repay the remaining principal, interest and fees."""
     left = times(state.notional, state.notional_factor) + times(state.accrued, state.interest_factor) + state.fees
     state.notional = state.base = state.accrued = state.fees = 0
     return left
@@ -223,7 +223,9 @@ EVENTS: Final[dict[Do, str]] = {
 def moments(
     contract: Contract, anchor: int | None, cycle: Cycle | None, end: int, *, with_end: bool = False
 ) -> tuple[int, ...]:
-    """The moments of a cycle before ``end``. Without an anchor the first is one period after the loan."""
+    """Return the dates of a cycle before ``end``. Without an anchor, the first is one period after the initial
+    exchange.
+    """
     if cycle is not None and contract.has(Gate.CONTRACT_ROLL_DAY):
         anchor, roll_day = _rolled(contract, anchor, cycle)
         return cyclic(anchor, cycle, end, with_end=with_end, roll_day=roll_day)
@@ -246,7 +248,7 @@ def _rolled(contract: Contract, anchor: int | None, cycle: Cycle) -> tuple[int, 
 
 
 def listed(contract: Contract, anchors: tuple[int, ...], cycles: tuple[Cycle, ...], end: int) -> list[tuple[int, ...]]:
-    """The moments of each anchor of a list, up to the next one. One cycle holds for all; without any, each is alone."""
+    """Return the dates from each anchor up to the next. One cycle serves all anchors; with none, each is one date."""
     found = []
     for place, (anchor, until) in enumerate(pairwise((*anchors, end))):
         cycle = cycles[place % len(cycles)] if cycles else None
@@ -255,7 +257,7 @@ def listed(contract: Contract, anchors: tuple[int, ...], cycles: tuple[Cycle, ..
 
 
 def end_of(contract: Contract) -> int:
-    """When the last of the principal is due. If no date was agreed, it follows from what each redemption pays."""
+    """Return the date of the last repayment. If none was agreed, it follows from the amount of each redemption."""
     terms = contract.terms
     if terms.maturityDate is not None:
         return terms.maturityDate
@@ -283,7 +285,7 @@ def end_of(contract: Contract) -> int:
 
 
 def _done(start: int, cycle: Cycle, moment: int, roll_day: int) -> int:
-    """How many moments of a cycle are over."""
+    """Return the number of a cycle's dates up to a moment."""
     return sum(1 for _ in takewhile(lambda each: each <= moment, repeated(start, cycle, roll_day=roll_day)))
 
 
@@ -313,13 +315,13 @@ def _listed_end(contract: Contract) -> int:
 
 
 def redemptions(contract: Contract, end: int) -> tuple[int, ...]:
-    """When principal is paid back before the end."""
+    """Return the dates of principal repayments before the end."""
     terms = contract.terms
     return moments(contract, terms.cycleAnchorDateOfPrincipalRedemption, terms.cycleOfPrincipalRedemption, end)
 
 
 def interest_moments(contract: Contract, end: int) -> tuple[int, ...]:
-    """When interest is paid. An annuity pays it with each redemption, and by a cycle of its own before the first."""
+    """Return the interest dates. An annuity pays with each redemption, and by its own cycle before the first."""
     terms = contract.terms
     if anchors := terms.arrayCycleAnchorDateOfInterestPayment:
         return (
@@ -336,7 +338,7 @@ def interest_moments(contract: Contract, end: int) -> tuple[int, ...]:
 
 
 def _planned(contract: Contract) -> Iterator[Planned]:
-    """What all loans have."""
+    """Yield the planned events that all loan types share."""
     terms, end = contract.terms, end_of(contract)
     yield Planned(initial_exchange, [terms.initialExchangeDate])
     if terms.feeRate:
@@ -365,13 +367,13 @@ def _base_fixings(contract: Contract) -> Iterator[Planned]:
 
 
 def _resets(contract: Contract) -> tuple[int, ...]:
-    """When the rate is set anew."""
+    """Return the dates of rate resets."""
     terms = contract.terms
     return moments(contract, terms.cycleAnchorDateOfRateReset, terms.cycleOfRateReset, end_of(contract))
 
 
 def reset_by(contract: Contract, resets: Iterable[int]) -> Iterator[Planned]:
-    """The first reset may be known already."""
+    """Yield the planned rate resets. The first is a fixed rate if the terms give ``nextResetRate``."""
     terms = contract.terms
     ahead = [each for each in resets if each > terms.statusDate]
     if terms.nextResetRate is not None:
@@ -381,7 +383,7 @@ def reset_by(contract: Contract, resets: Iterable[int]) -> Iterator[Planned]:
 
 
 def _beginning(contract: Contract, state: State) -> None:
-    """A loan that was paid out before the status date is as its terms say; interest accrues since it was last paid."""
+    """Set a loan's initial state. One paid out before the status date has accrued interest since its last payment."""
     terms = contract.terms
     state.notional_factor, state.interest_factor = terms.notionalScalingMultiplier, terms.interestScalingMultiplier
     state.fees = terms.feeAccrued
@@ -417,7 +419,7 @@ def _lam(contract: Contract) -> Iterator[Planned]:
 
 
 def _lam_beginning(contract: Contract, state: State) -> None:
-    """Without an amount, all redemptions are alike."""
+    """Set a LAM's initial state. If the terms give no instalment, the principal is split into equal ones."""
     _beginning(contract, state)
     terms = contract.terms
     if terms.nextPrincipalRedemptionPayment is not None:
@@ -477,8 +479,10 @@ def _ann_beginning(contract: Contract, state: State) -> None:
 
 
 def _annuity_amount(contract: Contract, state: State, now: int) -> int:
-    """What pays off the loan in equal amounts: what is owed at the first payment, over what all payments are worth then
-    if each is one."""
+    """Return the equal instalment that pays off a loan.
+
+    It is the amount owed at the first payment, divided by the value at that time of all payments of 1.
+    """
     end = contract.terms.amortizationDate or end_of(contract)
     ahead = [contract.tick(each) for each in (*redemptions(contract, end), end) if each > now]
     owed = state.notional + state.accrued
@@ -493,7 +497,7 @@ def _annuity_amount(contract: Contract, state: State, now: int) -> int:
             growth = one + (state.rate * (tick - before) << _BITS) // contract.per_year
             factor = factors[tick - before] = (one << _BITS) // max(
                 growth, one // 2
-            )  # no rate eats half a loan at once
+            )  # caps the effect of a negative rate
         worth = worth * factor >> _BITS
         total += worth
     return (owed << _BITS) // total

@@ -1,8 +1,8 @@
 """Moments, periods and cycles of contracts.
 
-A moment is a count of seconds since the beginning of 1970 in the time of the market: contracts name days, not places.
-The last second of a day, 23:59:59, is midnight as well: interest counts that whole day. Months are looked up in one
-table, which goes up to the year 2399.
+A moment is a count of seconds since the beginning of 1970 in the market's local time, without a time zone. The last
+second of a day, 23:59:59, is midnight as well: interest counts that whole day. Months are looked up in one table, which
+goes up to the year 2399.
 """
 
 from __future__ import annotations
@@ -58,23 +58,23 @@ _END: Final = MONTHS[-12]
 
 
 def month_of(day: int) -> int:
-    """The place in ``MONTHS`` of the month that has this day."""
+    """Return the index in ``MONTHS`` of the month that contains a day."""
     return bisect_right(MONTHS, day) - 1
 
 
 def is_end_of_month(moment: int) -> bool:
-    """Whether it is on the last day of its month."""
+    """Return whether a moment is on the last day of its month."""
     day = moment // DAY
     return day + 1 == MONTHS[month_of(day) + 1]
 
 
 def day_of(moment: int) -> int:
-    """The day up to which interest is counted at a moment."""
+    """Return the day up to which interest is counted at a moment."""
     return (moment + 1) // DAY
 
 
 def moment_of(given: str) -> int:
-    """``2013-01-01T00:00:00`` or a day alone. ValueError for anything else, such as a moment in a time zone."""
+    """Parse ``2013-01-01T00:00:00`` or a date alone. Raise ValueError for anything else, such as a time zone."""
     text = narrow(given)
     found = _MOMENT.fullmatch(text)
     if found is None:
@@ -89,16 +89,16 @@ def moment_of(given: str) -> int:
 
 @lru_cache(maxsize=8_192)
 def moment_text(moment: int) -> str:
-    """A moment such as ``2013-01-01T00:00:00``."""
+    """Format a moment, such as ``2013-01-01T00:00:00``."""
     day, second = divmod(moment, DAY)
     return f"{day_text(day)}T{second // 3_600:02}:{second // 60 % 60:02}:{second % 60:02}"
 
 
 @dataclass(frozen=True, slots=True)
 class Cycle:
-    """A period, or how often something comes back: months or days, one of them zero. ``P6ML0`` are six months.
+    """A period or a recurring cycle, in months or in days; the other field is zero. ``P6ML0`` is six months.
 
-    ``long_stub``: where the last period does not come out even, it is joined to the one before it (``L0``).
+    ``long_stub``: an incomplete last period is joined to the one before it (``L0``).
     """
 
     months: int
@@ -111,7 +111,7 @@ class Cycle:
 
 
 def cycle_of(given: str) -> Cycle:
-    """``P1YL1``, ``P2W``, ``3M``. ValueError for anything else."""
+    """Parse a period or cycle such as ``P1YL1``, ``P2W`` or ``3M``. Raise ValueError for anything else."""
     found = _CYCLE.fullmatch(narrow(given))
     if found is None:
         raise ValueError(f"{given!r} is no period such as P6M, nor a cycle such as P6ML1")
@@ -128,8 +128,11 @@ def day_of_month(moment: int) -> int:
 
 
 def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = False, roll_day: int = 0) -> int:
-    """A moment ``count`` periods later, at the same time of day. The day of the month stays, if the month has it;
-    ``to_end_of_month`` takes the last one, and ``roll_day`` (1 to 31) another one."""
+    """Return the moment ``count`` periods later, at the same time of day.
+
+    It keeps the day of the month, if the month has it. ``to_end_of_month`` selects the last day instead, and
+    ``roll_day`` (1 to 31) another one.
+    """
     day, second = divmod(moment, DAY)
     month = month_of(day)
     there = month + count * cycle.months
@@ -142,7 +145,7 @@ def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = 
 
 
 def repeated(moment: int, cycle: Cycle, *, to_end_of_month: bool = False, roll_day: int = 0) -> Iterator[int]:
-    """A moment, and all that follow it by a cycle, as ``later`` has them; much faster, since there are many."""
+    """Yield a moment and its repetitions by a cycle. They equal the results of ``later``, but are much faster."""
     if cycle.days:
         yield from range(moment, _END * DAY, cycle.days * DAY)
         return
@@ -154,6 +157,6 @@ def repeated(moment: int, cycle: Cycle, *, to_end_of_month: bool = False, roll_d
 
 
 def _day_in(month: int, of_month: int) -> int:
-    """A day of a month, counted from 0; the last one if it has not so many."""
+    """Return the day ``of_month`` of a month, counted from 0; the month's last day if it is shorter."""
     day, next_month = MONTHS[month] + of_month, MONTHS[month + 1]
     return day if day < next_month else next_month - 1

@@ -1,4 +1,4 @@
-"""What a contract has to be told: prices, rates and indices by their codes, and events that nobody planned."""
+"""A contract's external inputs: prices, rates and indices by their codes, and unscheduled events."""
 
 from __future__ import annotations
 
@@ -23,25 +23,25 @@ class UnnamedValue(InvalidInput):
 
 @dataclass(frozen=True, slots=True)
 class Unplanned:
-    """An event of no schedule, such as a call (``XD``), or of another contract, such as its default (``CE``)."""
+    """An unscheduled event, such as a call (``XD``), or an event of another contract, such as its default (``CE``)."""
 
     time: int
     type: str
     value: int = 0
-    """What it pays, for a movement of money (``PP``, ``PR``)."""
+    """The amount of a payment event (``PP``, ``PR``)."""
     contract: str = ""
     performance: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """``values``: for each code what was published when, the earliest first."""
+    """The observed inputs of a contract. ``values`` has (moment, value) pairs for each code, the earliest first."""
 
     values: Mapping[str, tuple[tuple[int, int], ...]] = field(default_factory=dict)
     events: tuple[Unplanned, ...] = ()
 
     def value(self, code: str, moment: int, term: str) -> int:
-        """The last value that was published up to a moment. InvalidInput if there is none; ``term`` asked for it."""
+        """Return the last value published up to a moment, or raise InvalidInput naming the ``term`` that needs it."""
         published = self.values.get(code, ())
         place = bisect_right(published, moment, key=lambda each: each[0])
         if not place:
@@ -61,12 +61,12 @@ class Observed:
         return self.value(code, reset if reset // DAY in days and fixed // DAY not in days else fixed, term)
 
     def assuming(self, values: Mapping[str, int]) -> Observed:
-        """The same, with values that hold until others were published."""
+        """Return a copy with assumed values, each of which applies until the first published one."""
         assumed = {code: ((0, value), *self.values.get(code, ())) for code, value in values.items()}
         return replace(self, values={**self.values, **assumed})
 
     def moments(self, type_: str) -> tuple[int, ...]:
-        """When events of a type happened."""
+        """Return the times of the observed events of a type."""
         return tuple(event.time for event in self.events if event.type == type_)
 
 

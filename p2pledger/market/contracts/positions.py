@@ -1,4 +1,4 @@
-"""What somebody has and may sell: CSH (cash), STK (shares), COM (commodities)."""
+"""Plain positions: CSH (cash), STK (shares) and COM (commodities)."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _traded(contract: Contract) -> Iterator[Planned]:
 
 
 def _nothing(contract: Contract, state: State) -> None:
-    """Neither principal nor interest."""
+    """Leave the initial state empty: a position has neither principal nor interest."""
 
 
 # CSH

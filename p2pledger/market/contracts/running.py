@@ -1,15 +1,15 @@
-"""How a contract runs: from terms, state and what was observed to the next event.
+"""Runs a contract: computes its next event from its terms, its state and the observed values.
 
-The terms give an *agenda*: all that is due, in its order. The *state* is what the events so far have left. One step
-takes the first thing on the agenda that the state has not seen, runs interest up to it, and does it. A projection is
-all steps in a row, and a ledger that keeps the state between them comes to the same events.
+The terms give an *agenda*: all scheduled events in order. The *state* is the result of the events so far. One step
+takes the first event on the agenda after the state, accrues interest up to it, and applies it. A projection is all
+steps in a row, and a ledger that keeps the state between them gets the same events.
 
     contract_of(terms, observed).project()       all events
-    contract_of(terms, observed).next(state)     the first event behind a state, and the state behind that
+    contract_of(terms, observed).next(state)     the next event, and the state after it
 
-A contract is reckoned from the side that lends, buys, or receives the first leg. The role of whoever asks turns the
-signs when an event is told. Interest is a product of whole numbers (amount, rate and ticks of the day count) over a
-whole number; what that division leaves over waits in ``State.rest`` for the next one, so no part of it is ever lost.
+A contract is computed from the side that lends, buys, or receives the first leg. The caller's role sets the signs when
+an event is reported. Interest is a product of whole numbers (amount, rate and ticks of the day count) over a whole
+number; the remainder of that division carries over in ``State.rest``, so nothing is lost.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 __all__ = ["SPACE", "Contract", "Do", "Due", "Event", "Family", "Planned", "State", "accrue", "stand_still"]
 
 SPACE: Final = 1_000
-"""Between the ranks of two kinds of events, for those of one kind that happen at the same moment."""
+"""The gap between the ranks of two event types. It leaves room for simultaneous events of one type."""
 _MOST_EVENTS: Final = 25_000
-"""On one agenda: two a day for thirty years."""
+"""The limit on events in one agenda: two a day for thirty years."""
 _BOUNDED: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV")
 """The types whose events stay between their initial exchange and their maturity."""
 _SIGNS: Final = {"RPA": 1, "RPL": -1, "RFL": 1, "PFL": -1, "RF": 1, "PF": -1, "BUY": 1, "SEL": -1}
@@ -44,28 +44,28 @@ _SIGNS: Final = {"RPA": 1, "RPL": -1, "RFL": 1, "PFL": -1, "RF": 1, "PF": -1, "B
 
 @dataclass(slots=True)
 class State:
-    """What the events so far have left. All are whole numbers: moments, ticks, and numbers as in ``decimals``."""
+    """A contract's state after the events so far. All fields are integers: moments, ticks and fixed-point numbers."""
 
     time: int
     """The moment of the last event."""
     rank: int = -1
-    """Its place among the events of that moment."""
+    """The last event's rank among the events of that moment."""
     tick: int = 0
-    """Up to here interest has accrued."""
+    """The tick up to which interest has accrued."""
     notional: int = 0
     rate: int = 0
     base: int = 0
-    """What interest accrues on, where that is not the notional."""
+    """The amount on which interest accrues, if that is not the notional."""
     accrued: int = 0
     """Interest that is not paid yet."""
     rest: int = 0
-    """What is left of it below the last digit, times ``Contract.per_year``."""
+    """The remainder of the accrued interest below its last digit, times ``Contract.per_year``."""
     accrued2: int = 0
     """Interest of a second leg. In a loan: principal that the lender failed to pay out, and is not paid back."""
     fees: int = 0
     """Fees that are not paid yet."""
     redemption: int = 0
-    """What the next redemption pays."""
+    """The amount of the next redemption."""
     notional_factor: int = ONE
     interest_factor: int = ONE
     exercised: int = 0
@@ -74,11 +74,11 @@ class State:
     legs: tuple[State, ...] = ()
 
     def copy(self) -> State:
-        """A state of its own, which can go on without this one."""
+        """Return an independent copy, including the states of the legs."""
         return replace(self, legs=tuple(leg.copy() for leg in self.legs))
 
     def encode(self) -> bytes:
-        """The canonical bytes: some 60 for a bond."""
+        """Return the canonical bytes, about 60 for a bond."""
         return encode(self._values())
 
     def _values(self) -> tuple[object, ...]:
@@ -87,7 +87,7 @@ class State:
 
     @classmethod
     def decode(cls, data: bytes) -> State:
-        """The state of canonical bytes. PeerFault for all others."""
+        """Decode a state. Raise PeerFault unless the bytes are canonical."""
         values = decode(data, limit_bytes=16_384, what="state of a contract")
         try:
             state = _state_of(values)
@@ -113,7 +113,7 @@ def _state_of(values: object) -> State:
 
 
 class Event(NamedTuple):
-    """What happened, from the side of whoever asks: ``payoff`` comes in if it is positive."""
+    """A contract event, from the side of the contract's role: a positive ``payoff`` is received."""
 
     time: int
     type: str
@@ -127,44 +127,44 @@ class Event(NamedTuple):
 
 
 class Due(NamedTuple):
-    """One thing on the agenda."""
+    """One scheduled event of the agenda."""
 
     time: int
     rank: int
     type: str
-    """Empty for what only changes the state, and is told to nobody."""
+    """The ACTUS event type; empty for an internal event that only changes the state and is not reported."""
     do: Do
     tick: int
-    """Up to here interest runs."""
+    """The tick up to which interest accrues before the event."""
     agreed: int
     """The moment that the terms name. Holidays and periods of notice may put ``time`` elsewhere."""
     value: Any
-    """What the terms say of this one alone, such as its amount."""
+    """The data of this event alone from the terms, such as its amount."""
     currency: str
 
 
 Do: TypeAlias = Callable[["Contract", State, Due], int]
-"""Does an event: changes the state, and returns what it pays to the side that lends."""
+"""Applies an event: changes the state, and returns the payment to the lending side."""
 
 Select: TypeAlias = Callable[[list[Due]], list[Due]]
 """Rearranges an agenda that has all events of the terms, also those up to the status date (``progress.py``)."""
 
 
 class Planned(NamedTuple):
-    """Moments at which the same thing happens. None is a moment that was not agreed, and so never comes."""
+    """The moments at which one kind of event is scheduled. A moment of None was not agreed, and never comes."""
 
     do: Do
     moments: Iterable[int | None]
     value: Any = 0
     after: Cycle | None = None
-    """It happens so long after each moment."""
+    """The delay between each moment and its event."""
     currency: str = ""
     is_moved: bool = True
-    """Whether a holiday puts it on another day."""
+    """Whether a holiday moves the event to another day."""
 
 
 def accrue(contract: Contract, state: State, tick: int) -> None:
-    """Runs interest and fees up to a tick."""
+    """Accrue interest and fees up to a tick."""
     elapsed = tick - state.tick
     base = state.base if contract.has_base else state.notional
     interest, state.rest = divmod(state.rate * elapsed * base + state.rest, contract.per_year)
@@ -175,33 +175,33 @@ def accrue(contract: Contract, state: State, tick: int) -> None:
 
 
 def analysis(contract: Contract, state: State, due: Due) -> int:
-    """AD: somebody looks."""
+    """AD: an analysis event, which reports the state and pays nothing."""
     return 0
 
 
 def stand_still(contract: Contract, state: State, tick: int) -> None:
-    """For contracts on which no interest runs, as it does inside those they are built on."""
+    """Accrue nothing. For contracts whose interest accrues only in their inner contracts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """What is special to contract types that are alike."""
+    """The logic that a family of similar contract types shares."""
 
     events: Mapping[Do, str]
-    """What can happen, with its type in the standard, in the order in which it happens at the same moment."""
+    """The family's event functions with their ACTUS types, in the order in which simultaneous events happen."""
     schedule: Callable[[Contract], Iterator[Planned | Due]]
     beginning: Callable[[Contract, State], None]
-    """Puts into a new state what there is on the status date."""
+    """Fills a new state with its values on the status date."""
     parts: Callable[[Terms], tuple[Terms, ...]] = lambda terms: ()
-    """The contracts that run inside."""
+    """Returns the terms of the inner contracts."""
     accrue: Callable[[Contract, State, int], None] = accrue
 
 
 class Contract:
-    """A contract that can run: its terms, and what follows from them once and for all.
+    """A runnable contract: its terms, and the agenda and day count that follow from them.
 
-    ``until``: nothing that was agreed for a later moment is looked at; 0 for no such limit. ``is_open`` tells the
-    business days, if ``terms.calendar`` is not one that everybody knows. ``contract_of`` makes one from terms.
+    ``until`` is the horizon, after which agreed events are ignored; 0 for none. ``is_open`` gives the business days if
+    ``terms.calendar`` is not a standard calendar. ``contract_of`` makes one from terms.
 
     Schedule, day count and payoffs follow ``rules_version``; code that differs by version asks ``has``. Cached
     functions such as ``cyclic`` and ``clock_of`` take the answer as an argument, so that it is part of their key.
@@ -232,7 +232,7 @@ class Contract:
         self.sign = _SIGNS[terms.contractRole]
         self.fee_rate = (terms.feeRate or 0) if terms.feeBasis == "N" else 0
         self.has_base = terms.interestCalculationBase != "NT"
-        """Whether interest accrues on something else than the notional."""
+        """Whether interest accrues on an amount other than the notional."""
         self._until = until
         self.is_open = is_open or CALENDARS.get(terms.calendar)
         """The business days; None if the calendar is unknown and no term needs it."""
@@ -246,7 +246,7 @@ class Contract:
         self.tick = clock.tick
         """The tick of the day count at a moment."""
         self.per_year = ONE * clock.per_year
-        """What amount times rate times ticks is divided by."""
+        """The divisor that turns amount times rate times ticks into interest."""
         if self.is_open is None and (terms.businessDayConvention != "NOS" or is_fixed_ahead):
             what = f"the calendar '{terms.calendar}' is not known here"
             hint = f"Known are {', '.join(CALENDARS)}, and those of a running ledger (--directory)"
@@ -261,7 +261,7 @@ class Contract:
         self._bought = 0 if terms.purchaseDate is None else self._first("PRD", 0)
 
     def has(self, gate: Gate) -> bool:
-        """Return whether the rules version of this contract has a difference."""
+        """Return whether a gate applies under this contract's rules version."""
         return gate.applies(self.rules_version)
 
     @property
@@ -290,7 +290,7 @@ class Contract:
 
     @property
     def until(self) -> int:
-        """The end of what is looked at, for contracts that have none of their own."""
+        """The projection horizon, for contracts without an end of their own. Raises InvalidInput if none was given."""
         if not self._until:
             what = f"{self.terms.contractID or 'the contract'} has no end of its own"
             raise InvalidInput(what, hint="Say until when: 'to' in a file, --until for a command", code="no_end")
@@ -330,7 +330,7 @@ class Contract:
             for each in agreed:
                 if after is not None:
                     time, reckoned = opened(later(each, after), convention, is_open), each
-                else:  # dates that stand in the terms one by one are meant as they stand; interest is not
+                else:  # explicit dates in the terms are not moved; interest dates are
                     moved = opened(each, convention, is_open)
                     if is_bounded and first < each < (terms.maturityDate or each + 1):
                         moved = max(first, min(moved, terms.maturityDate or moved))
@@ -363,20 +363,19 @@ class Contract:
         return _in_agreed_order(agenda) if convention != "NOS" and self.keeps_order and not self.parts else agenda
 
     def beginning(self) -> State:
-        """The state on the status date."""
+        """Return the state on the status date."""
         state = State(self.terms.statusDate, tick=self.tick(self.terms.statusDate))
         self.family.beginning(self, state)
         return state
 
     def project(self, state: State | None = None) -> list[Event]:
-        """All events that are still to come behind a state, as far as can be seen; from the status date on if none is
-        given."""
+        """Return all events after a state, up to the horizon; without a state, from the status date on."""
         first = 0 if state is None else bisect_right(self.agenda, (state.time, state.rank), key=_PLACE)
         events = self._run(self.beginning() if state is None else state.copy(), self.agenda[first:])
         return [event for event in islice(events, max(0, self._bought - first), None) if event.type]
 
     def next(self, state: State) -> tuple[Event, State] | None:
-        """The first event behind a state, and the state behind that event. None if nothing more is due."""
+        """Return the next event and the contract state after it, or None if no event is left."""
         state = state.copy()
         first = bisect_right(self.agenda, (state.time, state.rank), key=_PLACE)
         for place, event in enumerate(self._run(state, self.agenda[first:]), start=first):
@@ -386,12 +385,12 @@ class Contract:
         return None
 
     def due_after(self, state: State) -> int | None:
-        """The moment of what comes first behind a state; None if nothing more is due. Asks for no price or rate."""
+        """Return the time of the next event after a state, or None if none is left. It reads no price or rate."""
         first = bisect_right(self.agenda, (state.time, state.rank), key=_PLACE)
         return self.agenda[first].time if first < len(self.agenda) else None
 
     def step(self, state: State) -> tuple[list[Event], State]:
-        """All that happens at the first moment behind a state at which something is due, and the state behind that."""
+        """Return all events of the next moment that has any, and the contract state after them."""
         state = state.copy()
         first = bisect_right(self.agenda, (state.time, state.rank), key=_PLACE)
         dues = self.agenda[first : bisect_right(self.agenda, self.agenda[first].time, key=itemgetter(0))]
@@ -400,11 +399,11 @@ class Contract:
         return [event for place, event in enumerate(events, first) if event.type and place >= self._bought], state
 
     def do(self, state: State, due: Due) -> Event:
-        """Lets one thing on the agenda happen to a state."""
+        """Apply one scheduled event to a state, and return the resulting event."""
         return next(self._run(state, (due,)))
 
     def advance(self, state: State, moment: int) -> None:
-        """Lets all happen to a state that is due up to a moment, and runs interest up to it."""
+        """Apply all events up to a moment to a state, and accrue interest up to that moment."""
         first = bisect_right(self.agenda, (state.time, state.rank), key=_PLACE)
         for due in self.agenda[first : bisect_right(self.agenda, moment, key=itemgetter(0))]:
             self.do(state, due)
@@ -412,7 +411,7 @@ class Contract:
         self.family.accrue(self, state, self.tick(moment))
 
     def _run(self, state: State, dues: Iterable[Due]) -> Iterator[Event]:
-        """Lets one thing after the other happen to a state. Projections spend their time here."""
+        """Apply scheduled events to a state in order, and yield the results. This is the hot loop of projections."""
         accrue, sign, settled = self.family.accrue, self.sign, self.terms.settlementCurrency
         new = tuple.__new__
         for due in dues:
@@ -448,4 +447,4 @@ def _in_agreed_order(agenda: list[Due]) -> list[Due]:
 
 
 _PLACE: Final = itemgetter(0, 1)
-"""Of something on an agenda: its time, and its rank among what happens then."""
+"""The sort key of a scheduled event: its time, and its rank among simultaneous events."""

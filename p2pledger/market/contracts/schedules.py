@@ -1,4 +1,4 @@
-"""When things happen again, and on which days markets are open."""
+"""Recurring dates and business-day conventions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def cyclic(
     with_end: bool = True,
     roll_day: int = 0,
 ) -> tuple[int, ...]:
-    """The moments from ``anchor`` on that a cycle counts before ``end``, and ``end`` itself if it belongs to them.
+    """Return the dates of a cycle from ``anchor`` on and before ``end``, followed by ``end`` if ``with_end`` is set.
 
     ``end_of_month``: an anchor on the last day of its month means the last day of each. ``roll_day``: the day of the
     month, if it is not the anchor's.
@@ -78,7 +78,7 @@ def business_days_before(moment: int, count: int, is_open: BusinessDays) -> int:
 
 
 def opened(moment: int, convention: str, is_open: BusinessDays | None) -> int:
-    """The moment on a business day: its own, the next (``SCF``) or the last before (``SCP``); ``M`` keeps the month."""
+    """Move a moment to the following business day (``SCF``) or the preceding one (``SCP``). ``M`` keeps the month."""
     if convention == "NOS" or is_open is None or is_open(moment // DAY):
         return moment
     step = DAY if convention.endswith("F") else -DAY

@@ -69,7 +69,7 @@ def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
 
 
 def _inner(reference: Reference, part: Said, number: str) -> Iterator[Line]:
-    """``number`` distinguishes several inner contracts with the same role."""
+    """Yield the lines of an inner contract. ``number`` distinguishes several with the same role."""
     role = Said(*(f"{each}{number}" for each in ROLES[reference.role]))
     name = Said(*(f"{outer}, {inner}".removeprefix(", ") for outer, inner in zip(part, role, strict=True)))
     if reference.terms is not None:
@@ -118,7 +118,7 @@ def amount_text(amount: int) -> str:
 
 
 def differences(first: Terms, second: Terms) -> list[Difference]:
-    """The terms in which two contracts differ."""
+    """Return the terms in which two contracts differ."""
     one, other = (
         {(line.part, line.term, line.label): line.value for line in sheet_of(each)} for each in (first, second)
     )
@@ -130,7 +130,7 @@ def differences(first: Terms, second: Terms) -> list[Difference]:
 
 
 def payments(first: Iterable[Event], second: Iterable[Event]) -> list[Payments]:
-    """The days on which two contracts pay differently, and what each pays in all, by currency."""
+    """Return the days on which two contracts pay differently, and each one's total by currency."""
     days: defaultdict[tuple[int, str], list[int]] = defaultdict(lambda: [0, 0])
     for place, events in enumerate((first, second)):
         for event in events:

@@ -1,5 +1,6 @@
-"""Two streams of payments against each other: SWPPV (fixed against floating), SWAPS (any two loans), CAPFL (a loan with
-a limit to its rate against the same without)."""
+"""Swaps: SWPPV (fixed against floating), SWAPS (any two loans), and CAPFL (a loan with a rate cap or floor against the
+same loan without it).
+"""
 
 from __future__ import annotations
 
@@ -53,13 +54,13 @@ def net_interest(contract: Contract, state: State, due: Due) -> int:
 
 
 def end(contract: Contract, state: State, due: Due) -> int:
-    """MD: nothing is left."""
+    """MD: the swap ends, without a payment."""
     state.notional = 0
     return 0
 
 
 def sale(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is given up."""
+    """TD: the position is terminated."""
     state.notional = state.accrued = state.accrued2 = 0
     return termination(contract, state, due)
 
@@ -83,7 +84,7 @@ def _swppv(contract: Contract) -> Iterator[Planned]:
 
 
 def _swppv_beginning(contract: Contract, state: State) -> None:
-    """Both legs have accrued since they paid last."""
+    """Set a SWPPV's initial state: both legs have accrued interest since their last payment."""
     terms = contract.terms
     if terms.initialExchangeDate <= terms.statusDate:
         assert terms.maturityDate is not None, "checked before"
@@ -114,24 +115,24 @@ SWPPV = Family(
 # SWAPS. Each leg runs with a state of its own; what happens to it happens to the swap.
 
 _NETTED: Final = ("IED", "IP", "PR", "MD")
-"""What is paid as one difference, where both legs pay it at the same time and in the same money."""
+"""The event types that are netted if both legs pay them at the same time and in the same currency."""
 _BEFORE: Final = 100 * SPACE
-"""No loan has so many kinds of events."""
+"""The rank offset that puts the legs' events before the swap's own. It exceeds the rank of any event of a loan."""
 _paid: Final = attrgetter("time", "type", "currency")
 
 
 def first_leg(contract: Contract, state: State, due: Due) -> int:
-    """An event of the first leg."""
+    """Apply an event of the first leg."""
     return _show(state, _leg(contract, state, 0, due.value))
 
 
 def second_leg(contract: Contract, state: State, due: Due) -> int:
-    """An event of the second leg."""
+    """Apply an event of the second leg."""
     return _show(state, _leg(contract, state, 1, due.value), -1)
 
 
 def both_legs(contract: Contract, state: State, due: Due) -> int:
-    """The same event of both, of which only the difference is paid."""
+    """Apply the same event to both legs, and pay only the difference."""
     first, second = (_leg(contract, state, number, each) for number, each in enumerate(due.value))
     payoff = _show(state, first) + _show(state, second, -1)
     state.notional, state.rate, state.accrued = first.notional - second.notional, 0, first.accrued - second.accrued
@@ -148,7 +149,7 @@ def _show(state: State, event: Event, sign: int = 1) -> int:
 
 
 def dissolution(contract: Contract, state: State, due: Due) -> int:
-    """TD: the swap is given up, with the interest that has accrued on both legs."""
+    """TD: the swap is terminated, with the interest that has accrued on both legs."""
     state.accrued = _accrued(contract, state, due)
     payoff = termination(contract, state, due) + state.accrued
     state.notional = state.rate = state.accrued = 0
@@ -156,7 +157,7 @@ def dissolution(contract: Contract, state: State, due: Due) -> int:
 
 
 def takeover(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the swap is bought, likewise."""
+    """PRD: the swap is bought, with the interest that has accrued on both legs."""
     state.accrued = _accrued(contract, state, due)
     payoff = purchase(contract, state, due) - state.accrued
     if contract.has(Gate.CONTRACT_TERMS_APPLY):  # The event belongs to neither leg, and so shows no figures of one.
@@ -171,7 +172,7 @@ def _accrued(contract: Contract, state: State, due: Due) -> int:
 
 
 def _legs(terms: Terms) -> tuple[Terms, ...]:
-    """Both as if they were lent; the swap turns the sign of the second."""
+    """Return the terms of both legs in the lender's role. The swap reverses the sign of the second."""
     found = [each.terms for role in ("FIL", "SEL") for each in terms.referred(role)]
     return tuple(replace(leg, contractRole="RPA") for leg in found if leg is not None)
 
@@ -199,12 +200,12 @@ def _swaps(contract: Contract) -> Iterator[Planned | Due]:
 
 
 def _inside(due: Due, do: Do, value: object, *, is_second: bool = False) -> Due:
-    """What is due to a leg, as something that is due to the whole, before anything of its own."""
+    """Convert a leg's scheduled event into one of the swap, ranked before the swap's own events."""
     return due._replace(rank=2 * (due.rank - _BEFORE) + is_second, do=do, value=value)
 
 
 def _legs_beginning(contract: Contract, state: State) -> None:
-    """The terms of a leg may be of an earlier day."""
+    """Set the legs' initial states, and advance them to the swap's status date, since theirs may be earlier."""
     state.legs = tuple(part.beginning() for part in contract.parts)
     for part, leg in zip(contract.parts, state.legs, strict=True):
         part.advance(leg, max(contract.terms.statusDate, leg.time))
@@ -213,11 +214,11 @@ def _legs_beginning(contract: Contract, state: State) -> None:
 SWAPS = Family({takeover: "PRD", dissolution: "TD"}, _swaps, _legs_beginning, _legs, stand_still)
 
 
-# CAPFL. The same loan runs twice, with the limits and without; what interest differs by is paid.
+# CAPFL. The same loan runs twice, with the limits and without. The difference in interest is paid.
 
 
 def excess(contract: Contract, state: State, due: Due) -> int:
-    """IP: what the rate was beyond its limit."""
+    """IP: pay the interest on the part of the rate beyond its cap or floor."""
     free, limited = (_leg(contract, state, number, each) for number, each in enumerate(due.value))
     return abs(free.payoff - limited.payoff)
 

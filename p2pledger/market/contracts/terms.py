@@ -1,11 +1,11 @@
 """The terms of a contract, by the names of the ACTUS dictionary (github.com/actusfrf/actus-dictionary).
 
-Each term has a kind, which stands in its annotation: how a text becomes its value, and back. The texts of all terms
-that are given, in the order of their names, are the *canonical bytes* of a contract. What people read is written from
-them, and their hash is what both sides sign.
+Each term's annotation gives its kind, which converts between its text and its value. The texts of all terms that are
+given, in the order of their names, are the *canonical bytes* of a contract. Term sheets are generated from them, and
+their hash is what both sides sign.
 
 Terms without which a contract type makes no sense are plain values here, though a file may lack them:
-``checks.faults_of`` names what is missing before anything is reckoned.
+``checks.faults_of`` names what is missing before anything is computed.
 """
 
 from __future__ import annotations
@@ -30,22 +30,23 @@ from p2pledger.primitives.text.typed_text import narrow
 __all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
 
 LIMIT_BYTES: Final = 65_536
-"""Of the canonical bytes of one contract, with all that it refers to."""
+"""The limit on the canonical bytes of one contract, including its inner contracts."""
 MOST_RATE: Final = 100 * ONE
-"""So that no amount grows without bounds, however often interest is added to it."""
+"""The highest rate. It keeps amounts bounded, however often interest is capitalised."""
 _VERSION: Final = 1
 _MOST_ITEMS: Final = 1_000
 _MOST_LETTERS: Final = 200
 _MOST_REFERENCES: Final = 32
 _SPACES: Final = " \t\r\n\u00a0\u3000"
 _UNSEEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-"""What commands a terminal or turns the direction of a line. Python's own idea of letters changes with its version, and
-nodes of two versions must agree on a text."""
+"""Matches terminal control characters and text direction marks. They are listed explicitly, because Python's Unicode
+tables change between versions and all nodes must agree.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of term. ``read`` raises ValueError for a text that is none."""
+    """The type of a term's value. ``read`` raises ValueError for an invalid text."""
 
     name: str
     read: Callable[[str], Any]
@@ -62,7 +63,7 @@ def _some_text(given: str) -> str:
 
 
 def _rate_of(given: str) -> int:
-    """``0.035`` or ``3.5 %``."""
+    """Parse a rate such as ``0.035`` or ``3.5 %``."""
     text = narrow(given)
     rate = number_of(text[:-1]) // 100 if text.endswith("%") else number_of(text)
     if abs(rate) > MOST_RATE:
@@ -78,7 +79,7 @@ def _repeating(given: str) -> Cycle:
 
 
 def _one_of(*choices: str, **spellings: str) -> Kind:
-    """One of these words. ``spellings``: how else files write some of them."""
+    """Return the kind of a term with these choices. ``spellings`` maps alternative spellings in files to them."""
 
     def read(given: str) -> str:
         text = given.strip().upper()
@@ -114,7 +115,7 @@ Every: TypeAlias = Annotated[Cycle, _CYCLE]
 Period: TypeAlias = Annotated[Cycle, _PERIOD]
 
 _NEEDED: Final[Any] = None
-"""The default of a term that a contract type needs."""
+"""The placeholder default of a term that its contract type requires."""
 _TYPES: Final = (
     "PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "UMP", "CSH", "STK", "COM", "FXOUT", "SWPPV", "SWAPS", "CAPFL", "OPTNS",
     "FUTUR", "CEG", "CEC",
@@ -131,7 +132,7 @@ LATER_TERMS: Final[Mapping[str, int]] = {
     "seniority": 6,
     "clearingHouse": 6,
 }
-"""The rules version of each term (`name`) and choice (`name=CHOICE`) that came after contracts themselves."""
+"""The rules version that added each term (`name`) or choice (`name=CHOICE`), if later than contracts themselves."""
 LABELS: Final = (
     "contractID", "creatorID", "counterpartyID", "marketObjectCode", "contractDealDate", "unit", "marketValueObserved",
     "seniority", "clearingHouse",
@@ -141,10 +142,10 @@ LABELS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """What a contract is built on: another contract with all its terms, or the code of something known elsewhere."""
+    """A reference to an underlying: another contract with all its terms, or the code of an external object."""
 
     role: str
-    """FIL and SEL: first and second leg; UDL: underlying; COVE and COVI: what is covered, and what covers it."""
+    """FIL and SEL: first and second leg; UDL: underlying; COVE: the covered contract; COVI: the covering one."""
     terms: Terms | None = None
     code: str = ""
 
@@ -270,7 +271,7 @@ class Terms:
 
     @property
     def given(self) -> dict[str, Any]:
-        """What was agreed: the name of each term that has another value than it had by itself."""
+        """The terms that were agreed, by name: those whose values differ from their defaults."""
         return {name: value for name, default in _defaults() if (value := getattr(self, name)) != default}
 
     def needed_rules(self) -> int:
@@ -284,16 +285,16 @@ class Terms:
         return max(versions, default=FIRST_RULES)
 
     def referred(self, role: str) -> tuple[Reference, ...]:
-        """What plays a role in this contract."""
+        """Return the references that have this role in the contract's structure."""
         return tuple(each for each in self.contractStructure if each.role == role)
 
     def encode(self) -> bytes:
-        """The canonical bytes."""
+        """Return the canonical bytes."""
         return encode((_VERSION, self.written))
 
     @property
     def hash(self) -> bytes:
-        """What both sides sign: it binds the terms, and with them every text that is written from them."""
+        """The hash that both sides sign. It binds the terms, and so every text that is generated from them."""
         return tagged_hash(CONTRACT_TAG, self.encode())
 
     @property
@@ -303,7 +304,7 @@ class Terms:
 
     @classmethod
     def decode(cls, data: bytes, rules_version: int = NEWEST_RULES) -> Terms:
-        """The terms of canonical bytes. PeerFault for all others, and for terms that this rules version lacks."""
+        """Decode terms. Raise PeerFault unless the bytes are canonical and this rules version has all the terms."""
         values = decode(data, limit_bytes=LIMIT_BYTES, what="contract")
         try:
             version, texts = values
@@ -316,7 +317,7 @@ class Terms:
 
     @classmethod
     def read(cls, given: Mapping[str, Any], where: str = "") -> Terms:
-        """The terms of a JSON object. InvalidInput names the term that cannot be read, and ``where`` it stands."""
+        """Parse the terms of a JSON object. InvalidInput names an invalid term, and its location ``where``."""
         values: dict[str, Any] = {}
         for written, value in given.items():
             if _is_empty(value):
@@ -373,7 +374,7 @@ _NAMES: Final = {name.lower(): name for name in (*KINDS, *_UNSUPPORTED, "contrac
     "cycleanchordateofdividendpayment": "cycleAnchorDateOfDividend",
     "cycleofdividendpayment": "cycleOfDividend",
 }
-"""What files write, whatever its capitals, and the names that earlier dictionaries had."""
+"""Maps each term's name in lower case, and its names in earlier ACTUS dictionaries, to its present name."""
 
 
 @cache
@@ -425,7 +426,7 @@ def _written(name: str, value: Any) -> Any:
 
 
 def _named(texts: Any) -> dict[str, Any]:
-    """The JSON object that canonical texts were made of."""
+    """Convert canonical texts back into a JSON object of terms."""
     values = dict(texts)
     if structure := values.get("contractStructure"):
         values["contractStructure"] = [

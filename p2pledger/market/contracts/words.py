@@ -15,7 +15,7 @@ class Said(NamedTuple):
 
 
 def _said(table: str) -> dict[str, Said]:
-    """Lines such as ``name | English | 中文``."""
+    """Parse a table of labels, with lines such as ``name | English | 中文``."""
     lines = (tuple(map(str.strip, line.split("|"))) for line in table.strip().splitlines())
     return {name: Said(english, chinese) for name, english, chinese in lines}
 
