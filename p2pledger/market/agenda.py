@@ -67,7 +67,7 @@ from p2pledger.primitives.chain.versions import Gate
 __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
-"""So many faulted tasks use up a block's budget. Their real cost is unknown."""
+"""The number of faulted tasks that uses up a block's budget. Their real cost is unknown."""
 _EARLIER_WORK: Final = OPEN_TASKS | {
     DueKind.RECORD_DATE,
     DueKind.RECORD_HOLDERS,
@@ -78,13 +78,13 @@ _EARLIER_WORK: Final = OPEN_TASKS | {
     DueKind.OFFERING,
     DueKind.SALE,
 }
-"""The tasks that run while a register waits, because its reorganisation may wait for them. They begin no delivery."""
+"""The tasks that still run while a register awaits its reorganisation, which may need them. None starts a delivery."""
 _RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.RECORD_DATE})
 """The tasks after which held record dates may end."""
 
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
-    """Does what is due at the block's time. In bulk the core settles what is plain, and the handlers do the rest."""
+    """Run the sweep and the tasks due at the block's time. With ``in_bulk``, the core runs the simple tasks."""
     swept = run_sweep(branch, place, in_bulk=in_bulk)
     done = _run_tasks(branch, place, in_bulk)
     return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
@@ -160,7 +160,10 @@ def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resu
 
 
 def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
-    """A conversion that has begun completes in a stop. Otherwise its register would refuse what a stop leaves open."""
+    """Return whether the task continues a conversion that has begun.
+
+    Such a conversion completes during a stop. Otherwise its closed register would refuse operations that a stop allows.
+    """
     is_task = item.kind is DueKind.REORGANISE and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
     return is_task and conversion_of(books, item.reference) is not None
 
@@ -182,7 +185,10 @@ def awaited_register(before: Books, books: Books, place: BlockContext, item: Due
 
 
 def _first_due_ms(books: Books, item: DueItem) -> int:
-    """A payment to holders, and a market claim on it, count from the action's payment time, however late they run."""
+    """Return the time from which a task counts as due.
+
+    A payment to holders, and a market claim on it, count from the action's payment time, however late they run.
+    """
     if item.kind is DueKind.PAY_HOLDERS:
         return require_action(books, item.reference).pay_ms
     if item.kind is DueKind.PAY_CLAIMS:
@@ -305,7 +311,7 @@ class _Run:
 
 
 def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
-    """Closing the register may meet the same fault as the record date. It stays open then."""
+    """Close the register of a parked record date. If that meets the same fault, the register stays open."""
     mark = books.mark()
     with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)
@@ -315,7 +321,7 @@ def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
-    """The search may meet the same fault as the task. Operators still see the task then."""
+    """Return the parties of a faulted task, or none if the search faults too. Operators still see the task then."""
     try:
         return parties_of(CATALOGUE, books, item)
     except Exception as error:

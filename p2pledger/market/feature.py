@@ -99,7 +99,7 @@ class View:
 
 
 def texts_of(response: Any) -> dict[str, str]:
-    """Return the fields of a response that are texts: the simplest ``facts``."""
+    """Return the string fields of a response. This is the simplest ``View.facts``."""
     return {name: value for name, value in asdict(response).items() if isinstance(value, str)}
 
 
@@ -133,7 +133,7 @@ class DecisionKind:
 
 @dataclass(frozen=True, slots=True)
 class Explorer:
-    """What a feature for issuers and their holders adds to the explorer. ``static/extensions.js`` loads it.
+    """A feature's additions to the explorer for issuers and their holders. ``static/extensions.js`` loads them.
 
     ``script``  names its files there: ``pages/SCRIPT.js``, and ``words/SCRIPT/`` for its translations
     ``pages``   the pages that the script shows
@@ -166,7 +166,7 @@ class Identified:
 
 
 def is_public(read: Reading, identifier: bytes, row: Any) -> bool:
-    """The ``may_read`` of records that everybody may find."""
+    """Return True. This is the ``Identified.may_read`` of records that everybody may find."""
     return True
 
 
@@ -264,17 +264,21 @@ class Stage(Enum):
     """When a reorganisation visits a feature's rows (``features/corporate_actions/reorganising.py``)."""
 
     CHECK = auto()
-    """first, also for a voluntary one: a refusal makes it lapse. Only for objects that no holder can create at will"""
+    """First, also for a voluntary reorganisation. A refusal makes it lapse. Only for objects that no holder can create
+    at will.
+    """
     FUND = auto()
-    """from rules version 6 on, and it may still lapse: counts the claims that are no positions (``add_needs``)"""
+    """From rules version 6 on: counts the claims that are not positions (``add_needs``). The reorganisation may still
+    lapse.
+    """
     CANCEL = auto()
-    """ends resting business, whose units become free. Only under rules version 5 may the reorganisation still lapse"""
+    """Ends resting business and frees its units. Only under rules version 5 may the reorganisation still lapse."""
     PREPARE = auto()
-    """it will take effect, and the positions are still old. They must stay as they are"""
+    """The reorganisation is certain to take effect. Positions are still in the old units, and must not be changed."""
     RESTATE = auto()
-    """the positions are new: rewrites the rows that guards read"""
+    """Positions are in the new units. Rewrites the rows that guards read."""
     FOLLOW = auto()
-    """last: rewrites all other rows, and may move units"""
+    """Last. Rewrites all other rows, and may move units."""
 
 
 @dataclass(frozen=True, slots=True)

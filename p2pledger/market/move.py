@@ -58,10 +58,12 @@ GUARDS: Final[tuple[Guard, ...]] = (
     ORDER_GUARD,
     DebtGuard(),
 )
-"""The record-date and certificate guards are first: they must see a movement before other guards cause more.
-The omnibus guard precedes the holder guard, because it reallocates to the house the units that an order takes. The
-order guard may move incoming units on, so it follows all guards that count them. The debt guard reserves the units that
-orders leave."""
+"""The guards, in the order in which they are called.
+
+The record-date and certificate guards are first: they must see a movement before other guards cause more. The omnibus
+guard precedes the holder guard, because it reallocates to the house the units that an order takes. The order guard may
+move incoming units on, so it follows all guards that count them. The debt guard reserves the units that orders leave.
+"""
 
 _COUNTING_GUARDS: Final = tuple(guard for guard in GUARDS if isinstance(guard, HolderGuard))
 _CLOSED: Final = int(AssetFlag.CLOSED)
@@ -69,18 +71,19 @@ _CLOSED: Final = int(AssetFlag.CLOSED)
 SUPPLY_GUARDS: Final[tuple[SupplyGuard, ...]] = (IssueGuard(), MONEY_SUPPLY_GUARD, AuthorisedGuard())
 
 GUARD_GATES: Final[Mapping[type, Gate]] = {RestrictionGuard: Gate.RESTRICTED_SHARES}
-"""The classes of the guards that a later rules version added, each with its gate. They stand above in their places, and
-earlier versions skip them. A guard that only changes its answer asks ``place.has`` itself. The bulk path knows no
-guards, so a new one needs a flag that keeps its rows out of it."""
+"""The classes of the guards that a later rules version added, each with its gate. They keep their places in ``GUARDS``,
+and earlier versions skip them. A guard that only changes its answer asks ``place.has`` itself. The bulk path knows no
+guards, so a new one needs a flag that keeps its rows out of it.
+"""
 
 
 def move(books: Books, place: BlockContext, movement: Movement) -> None:
-    """Moves units, or refuses, in this order.
+    """Move units, or refuse.
 
-    ``zero_amount``; ``unknown_account`` (of the target), ``unknown_asset``; ``insufficient_free``,
-    ``insufficient_locked`` or ``insufficient_encumbered``; ``overflow`` of the asset's sums and of the target's
-    holding; then what the guards say: of supply, for the source, for the target. A refusal leaves the books as they
-    were only because a transaction that fails is forgotten as a whole.
+    The checks run in this order: ``zero_amount``; ``unknown_account`` (of the target), ``unknown_asset``;
+    ``insufficient_free``, ``insufficient_locked`` or ``insufficient_encumbered``; ``overflow`` of the asset's sums and
+    of the target's holding; then the guards of supply, of the source and of the target. A refusal does not undo earlier
+    writes: it relies on a failed transaction being discarded as a whole.
     """
     _move(books, place, movement, GUARDS, True)
 
@@ -113,7 +116,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
         if (guard.asset_flags & asset_flags or guard.account_flags & account_flags) and _exists(guard, place)
     ]
 
-    # What cannot be is refused before what may not be.
+    # Impossible movements are refused before forbidden ones.
     if source is not None:
         require_in(books, asset, source, movement.source_spot, amount)
     sums = _sums_after(books, movement, row) if source is None or target is None else None
@@ -178,7 +181,7 @@ def require_movable(books: Books, place: BlockContext, movement: Movement, *, ha
 
 
 def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
-    """Return whether no guard has a part when a scheduled task moves an asset between these and unflagged accounts."""
+    """Return whether no guard applies when a scheduled task moves an asset between these and unflagged accounts."""
     if require_asset(books, asset).flags & ~(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS).value:
         return False
     flags = reduce(or_, (require_account(books, account).flags for account in accounts), 0)
@@ -186,7 +189,7 @@ def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
 
 
 def is_counted(books: Books, asset: bytes) -> bool:
-    """Return whether a guard hears when the units of an unflagged account are restated."""
+    """Return whether a guard must be notified when the units of an unflagged account are restated."""
     flags = require_asset(books, asset).flags
     return any(guard.asset_flags & flags for guard in _COUNTING_GUARDS)
 
@@ -212,7 +215,7 @@ def _exists(guard: Guard | SupplyGuard, place: BlockContext) -> bool:
 
 
 def _asked(guards: list[Guard], cause: Cause) -> list[Guard]:
-    """Which of the guards that are told may also refuse: the table of causes in ``holdings/movement.py``."""
+    """Return the notified guards that may also refuse a movement with this cause (see ``holdings/movement.py``)."""
     if cause is Cause.ORDER:
         return []
     if cause is Cause.SETTLEMENT or cause is Cause.RETURN or cause is Cause.REDEMPTION:
@@ -225,7 +228,7 @@ def _asked(guards: list[Guard], cause: Cause) -> list[Guard]:
 
 
 def _sums_after(books: Books, movement: Movement, row: Asset) -> Asset | Flow:
-    """The sums of an asset that change when units come into its register or leave it, as they are then."""
+    """Return the asset's or the flow's row with its new totals, after units enter or leave the register."""
     amount, flow = movement.amount, books.row(Flow, movement.asset) or Flow()
     if movement.source is None:
         # A register's total of an asset stays below 2^64. So no sum of holdings overflows, and reserved units always

@@ -50,7 +50,7 @@ _SWEEP: Final = Sweep.key()
 _BOOKKEEPING: Final = frozenset(
     {Sighting.kind, *(row.kind for feature in FEATURES for row in feature.rows if issubclass(row, Page))}
 )
-"""The kinds of rows of SHARED that are no records, so that a block does not commit to them."""
+"""The kinds of rows of SHARED that are not records, so that a block does not commit to their retirement."""
 
 
 def next_work_ms(state: Readable) -> int | None:
@@ -93,7 +93,7 @@ def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True)
 
 
 def shifted_ms(calendar: CalendarRow, time_ms: int, days: int) -> int:
-    """Return the same time of day so many business days later, or earlier if ``days`` is negative.
+    """Return the same time of day ``days`` business days later, or earlier if ``days`` is negative.
 
     A time on another day counts as the start of the next business day.
     """
@@ -206,7 +206,10 @@ class _Run:
         return books, cost
 
     def _post(self, books: Books) -> None:
-        """A row that this sweep wrote gets no leaf: the index rebuilds the leaves from the parent block's state."""
+        """Post a visit's writes, and collect a leaf for each deleted record.
+
+        A row that this sweep wrote gets no leaf, because the index rebuilds the leaves from the parent block's state.
+        """
         for (table, key), data in _writes(books).items():
             is_record = table is not Table.SHARED or key[0] not in _BOOKKEEPING
             if data is not None:

@@ -25,7 +25,7 @@ _HOLDERS_A_UNIT: Final = 10
 
 @dataclass(slots=True)
 class DueBudget:
-    """What is left of ``due_per_block`` for large operations. As with scheduled tasks, the last one may exceed it.
+    """The remainder of ``due_per_block`` for large operations. As with scheduled tasks, the last one may exceed it.
 
     The core leaves all of them to the rules in Python, so both count alike.
     """
@@ -33,7 +33,7 @@ class DueBudget:
     left: int
 
     def take(self, books: Books, operation: Operation, taken: int, rules_version: int = FIRST_RULES) -> int:
-        """Charges an operation of a transaction that has ``taken`` so much before, and returns the new sum."""
+        """Charge an operation, and return the transaction's cost so far: ``taken`` plus this operation's."""
         if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
             row = books.row(InstructionRow, operation.instruction)
             if row is None or row.leg_count <= LEGS_INCLUDED:

@@ -14,10 +14,10 @@ __all__ = ["genesis_state"]
 
 
 def genesis_state(genesis: Genesis) -> core.Version:
-    """The state after the block of height 0. BadConfiguration where the genesis contradicts itself."""
+    """Return the state after block 0. Raise BadConfiguration if the genesis contradicts itself."""
     branch = genesis_branch(genesis)
     for member in genesis.members:
-        # Nobody who comes later may bear a name that looks like a member's; members agreed on each other's.
+        # No later party may take a name that looks like a member's. The members have accepted each other's names.
         *spelled, key = name_keys(NameKind.PARTY, member.name)
         if spelled and Gate.VOWEL_SIGNS.applies(genesis.rules) and (first := branch.get(Table.LOOKALIKES, key)):
             key = key if spelling(Lookalike.decode(first).text) == spelling(member.name) else spelled[0]

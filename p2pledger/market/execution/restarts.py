@@ -26,7 +26,8 @@ from p2pledger.primitives.policies import Policy
 def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[str, Policy]:
     """Return the policy of each founder and admitted member that is not expelled, by the name of its account.
 
-    A party can be renamed, even to another's former name. So a renamed latecomer without a seat goes by its account.
+    A party can be renamed, even to another's former name. So a member that was admitted later, was renamed and has no
+    seat is listed under its account identifier.
     """
     books = Books(state)
     names = {account_named(each.name): each.name for each in seated.members}
@@ -43,8 +44,9 @@ def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[st
 def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, Policy], seated: Validators) -> None:
     """Raise PeerFault ``too_few_approvals`` unless more than two thirds of the members have signed.
 
-    A decree can admit any number of members, and two regulators can replace their keys. Neither reaches a seat, so more
-    than a third of the members with a seat must have signed too. If no member has a seat, the founders stand in.
+    A decree can admit any number of members, and two regulators can replace their keys. Neither changes a validator
+    seat, so more than a third of the members with a seat must have signed too. If no member has a seat, the founders
+    stand in.
     """
     signed = set(restart.approving(members))
     anchors, who = members.keys() & {seat.name for seat in seated.members}, "members with a seat"
@@ -59,7 +61,7 @@ def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, P
 
 
 def require_seatable(state: Readable, validators: Validators) -> None:
-    """Raise PeerFault ``bad_seats`` for a seat that a vote could not give either."""
+    """Raise PeerFault ``bad_seats`` for a validator seat that a governance vote could not create either."""
     books, names = Books(state), [seat.name for seat in validators.members]
     for seat in validators.members:
         faults = (

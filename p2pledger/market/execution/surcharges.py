@@ -62,12 +62,12 @@ FREE_REFUSALS: Final = (
     Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.FEE_TOO_LOW, Reason.UNAUTHORISED,
     Reason.CANNOT_PAY_FEE,
 )  # fmt: skip
-"""Of a transaction of instructions and trading orders."""
+"""The refusals that cost a transaction of instructions and trading orders no surcharge."""
 FREE_TRADING_REFUSALS: Final = (
     Reason.TRADING_ORDER_ENDED, Reason.UNKNOWN_TRADING_ORDER, Reason.BOOK_CLOSED, Reason.BLOCK_FULL,
     Reason.IDENTIFIER_USED, Reason.INSUFFICIENT_FREE, Reason.NOT_FILLED, Reason.SELF_TRADE,
 )  # fmt: skip
-"""Of an operation that enters or cancels a trading order."""
+"""Further refusals without a surcharge, for an operation that enters or cancels a trading order."""
 
 _TRADING: Final = (EnterTradingOrder, CancelTradingOrder)
 _DEALINGS: Final = (Instruct, Affirm, Settle, *_TRADING)
@@ -76,7 +76,7 @@ _SPENT: Final = 2
 
 
 class Guarding(IntEnum):
-    """The rows of the table above."""
+    """How a simple transaction is surcharged: the rows of the table in the module's docstring."""
 
     UNGUARDED = 0
     RULED = 1
@@ -150,12 +150,12 @@ def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
 
 
 class Surcharges:
-    """The budget of one block. The last surcharge may exceed it, and from rules version 6 on the largest too."""
+    """One block's surcharge budget. The last surcharge may exceed it; from rules version 6 on, the largest too."""
 
     def __init__(
         self, branch: core.Branch, place: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
     ) -> None:
-        """``max_work`` is the block's limit, and ``work`` the static work of its batches."""
+        """Start a block's budget. ``max_work`` is the block's limit, and ``work`` the static work of its batches."""
         self._branch, self._place = branch, place
         self._budget = max(max_work - work, max_work // 4, 1)
         self._makers = len({columns.maker for columns in batches})
@@ -183,7 +183,7 @@ class Surcharges:
         return has_room or not self._guarding
 
     def charge(self, maker: bytes, transaction: Transaction, receipt: Receipt, size_bytes: int) -> None:
-        """Count the transaction that was admitted last."""
+        """Charge the surcharge, if any, of the transaction that was admitted last."""
         effort, guarding, operations = self._place.effort, self._guarding, transaction.operations
         is_unusual = effort.is_counted and effort.is_unusual
         if guarding is Guarding.RULED and not is_unusual and _is_free(operations, receipt):

@@ -1,17 +1,17 @@
 """The state transition: a block comes in, and out come the next version of the state and one receipt a transaction.
 
-A block names batches; here they arrive as columns, checked and in the order in which the block names them. What may
-happen to a transaction is said in ``_execute_one``, rule by rule as in docs/reference/protocol/transactions.md:
+A block names batches; here they arrive as columns, checked and in the order in which the block names them.
+``_execute_one`` applies these rules to each transaction, as in docs/reference/protocol/transactions.md:
 
     1. it is valid neither for a height that has passed nor for one too far ahead,
     2. it was not executed before,
     3. the fee is not above what the payer allows,
-    4. everybody has signed who must, here or on a posted draft, checked against the state before it,
+    4. all required accounts have signed it or a posted draft, checked against the state before it,
        and no expelled member does new business,
     5. the payer has the fee, and the block has room for its gas;         up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
-Before the transactions the engine's own rows are kept (``elections/``), and then what is due is done
+Before the transactions the engine's own rows are updated (``elections/``), and then the scheduled tasks run
 (``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the indexes of the views
 are updated (``market/features/indexes/``).
 
@@ -25,9 +25,9 @@ During a market-wide stop the core executes no transaction, and rule 6 refuses b
 
 The proofs of confidential legs are verified in one batch before the first transaction.
 
-By which rules a block is executed its header says (``rules_in_force.py``); by which parameters, the state after its
-parent (``parameters_in_force.py``). ``capacity.py`` lists the causes of ``block_full``, and
-``escrow/claims.py`` has the only trace that it can leave.
+A block's header gives its rules version (``rules_in_force.py``), and the state after its parent gives its parameters
+(``parameters_in_force.py``). ``capacity.py`` lists the causes of ``block_full``, and ``escrow/claims.py`` has the only
+trace that it can leave.
 
 From rules version 5 on, an unexpected error in rule 4 or 6 refuses the transaction with ``internal_fault``, unless it
 has to stop the node (``containment.py``).
@@ -113,10 +113,10 @@ _BLOCK_FULL: Final = Reason.BLOCK_FULL.to_bytes(2, "big") + WHOLE_TRANSACTION.to
 
 @dataclass(frozen=True, slots=True)
 class Simulation:
-    """The receipt that a transaction would get, and exactly where: on which version, at which height and block time.
+    """The receipt that a transaction would get, with the state version, height and block time of the simulation.
 
-    ``generation`` names the version in this process, ``state_root`` names its contents everywhere. ``rule`` names what
-    would refuse it, where a rule of the market does.
+    ``generation`` identifies the version in this process, and ``state_root`` identifies its contents on any node.
+    ``rule`` names the market rule that would refuse the transaction, if any.
     """
 
     receipt: Receipt
@@ -128,12 +128,12 @@ class Simulation:
 
 
 def execute_block(parent: core.Version, batches: Sequence[core.Columns], *, header: Header, spec: Chainspec) -> Outcome:
-    """Executes the batches of the block of ``header`` on the state after its parent.
+    """Execute the batches of the block of ``header`` on the state after its parent.
 
-    The batches must have passed ``core.scan_batch`` under the limits of the chainspec and the check of all their
-    signatures: what is malformed never gets here. The header must have been found in order by the engine (its slot,
-    proposer and proof): PeerFault, before anything is executed, where the engine's own rows show that it is not.
-    NodeStopped ``unknown_rules`` where this program does not know the rules of the block.
+    The batches must have passed ``core.scan_batch`` under the chainspec's limits, and the check of all their
+    signatures. The engine must have validated the header's slot, proposer and proof. Raise PeerFault, before executing
+    anything, if the engine's own rows contradict the header. Raise NodeStopped ``unknown_rules`` if this release does
+    not know the block's rules version.
     """
     return _execute(parent, batches, header, spec, in_bulk=True)
 
@@ -270,14 +270,14 @@ def _deferred(signed: SignedTransaction) -> Receipt:
 
 
 def reward_at(height: int, parameters: Parameters) -> int:
-    """The native money that the block of this height brings into being, unless too much of it is there already."""
+    """Return the native money that the block at this height mints, before the cap on total supply."""
     if not parameters.halving_blocks:
         return parameters.block_reward
     return parameters.block_reward >> (height // parameters.halving_blocks)
 
 
 def _pay_proposer(branch: core.Branch, header: Header, parameters: Parameters, fees: int) -> None:
-    """The fees and the reward of a block, to the account of its proposer's key."""
+    """Credit a block's fees and reward to the account of its proposer's key."""
     reward = reward_at(header.height, parameters)
     if reward:
         row = branch.get(Table.ENGINE, engine_key(0))
@@ -302,11 +302,11 @@ def simulate(
     spec: Chainspec,
     rules_version: int = FIRST_RULES,
 ) -> Simulation:
-    """The receipt that ``execute_block`` gives this transaction alone in a block of the same version, height and time.
+    """Return the receipt that this transaction would get alone in a block at this state, height and time.
 
-    What is due by then is done first, as there; nothing is written. Signatures are not checked here, as in execution:
-    authority follows from which signatures are present, so one may ask what would happen if somebody signed. PeerFault
-    where bytes are no transaction.
+    As in ``execute_block``, the scheduled tasks run first. Nothing is written. As in execution, signatures count by
+    their presence and are not verified, so a caller can ask what would happen if somebody signed. Raise PeerFault if
+    the bytes are not a transaction.
     """
     if not isinstance(signed, SignedTransaction):
         signed = SignedTransaction.decode(signed, limit_bytes=spec.parameters.max_transaction_bytes)
@@ -352,15 +352,17 @@ class _Faults:
 def _execute_one(
     state: Readable, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None, faults: _Faults
 ) -> tuple[Receipt, Books | None, int, str]:
-    """The rules for one transaction: its receipt; books of what it changes, or None where it leaves no trace; its fee;
-    and the name of the rule that refuses it, where one is named.
+    """Execute one transaction.
+
+    Return its receipt, the books with its changes (None if it leaves no trace), its fee, and the name of the rule that
+    refused it, if any.
     """
     transaction, parameters = signed.transaction, place.spec.parameters
 
     def refused(reason: Reason, operation: int = WHOLE_TRANSACTION, rule: str = "") -> tuple[Receipt, None, int, str]:
         return Receipt(signed.id, int(reason), operation), None, 0, rule
 
-    # No block orders an operation before its rules are in force: this is the answer to who asks what it would do.
+    # No block includes an operation before its rules are in force, so only a simulation gets here.
     if any(operation.needed_rules() > place.rules_version for operation in transaction.operations):
         return refused(Reason.NOT_IN_FORCE)
 
@@ -404,7 +406,7 @@ def _execute_one(
         if not place.gas.admit(gas):
             return refused(Reason.BLOCK_FULL)
 
-    # Rule 6: all or nothing, but for the fee. Whatever comes of it, it is remembered until it expires.
+    # Rule 6: all or nothing, except the fee. Whatever the result, it is remembered until it expires.
     if fee:
         books.put_native(transaction.fee_payer, money - fee)
     budget_left = 0 if budget is None else budget.left
@@ -430,7 +432,7 @@ def _execute_one(
 
 
 def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
-    """Whether a validator's node attests or reports. No fee may silence it, and its key may have no money."""
+    """Return whether this is a validator's attestation or report, which pays no fee: its key may have no money."""
     first, *others = transaction.operations
     if not place.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
         return False
@@ -439,7 +441,7 @@ def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> 
 
 
 def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext, fee: int) -> bool:
-    """Whether a voter proposes or votes without the money for the fee. No fee may leave a network unable to vote."""
+    """Return whether this is a proposal or vote by a voter who cannot pay the fee. Fees must never prevent a vote."""
     first, *others = transaction.operations
     if not place.has(Gate.FREE_VOTES) or others or not isinstance(first, Propose | CastVote | WithdrawProposal):
         return False
@@ -449,7 +451,7 @@ def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext
 
 
 def _judge_authority(books: Books, signed: SignedTransaction, place: BlockContext) -> tuple[Reason, int, str]:
-    """Whether everybody has signed who must: the fee payer, then for each operation those whom its rule names."""
+    """Check the signatures of the fee payer, and then of the accounts that each operation's rule requires."""
     try:
         _require_authority(books, signed.transaction.fee_payer, signed.signers)
     except Refused as refusal:
@@ -476,7 +478,7 @@ def _require_authority(books: Books, account: bytes, signers: Sequence[bytes]) -
 def _execute_operations(
     books: Books, signed: SignedTransaction, place: BlockContext, budget: DueBudget | None
 ) -> tuple[Reason, int, str]:
-    """The operations in order, into the books, up to the first that fails."""
+    """Execute the operations in order into the books, and stop at the first refusal."""
     taken = 0
     for index, operation in enumerate(signed.transaction.operations):
         try:
@@ -499,7 +501,10 @@ def _execute_operations(
 
 
 def _refusal_at(index: int, refusal: Refused, place: BlockContext) -> tuple[Reason, int, str]:
-    """A refusal that masks an error of this machine is no result: other nodes may execute the transaction."""
+    """Return a refusal's reason, operation index and rule.
+
+    Raise it instead if it masks an error of this machine, because other nodes may execute the transaction.
+    """
     if (refusal.__context__ or refusal.__cause__) and place.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
         raise refusal
     return refusal.reason, index, refusal.rule

@@ -48,7 +48,7 @@ _NOT_IN_SHARED: Final = bytes({*marks.UNKEPT_KINDS, *VIEW_INDEX_KINDS})
 _NOT_IN_RECENT: Final = bytes(set(range(256)).difference(VIEW_INDEX_KINDS))
 _AFTER_MOVEMENTS: Final = 1 << 30
 _AFTER_INSTRUCTIONS: Final = 1 << 31
-"""Positions among the events of one transaction."""
+"""The sort position, within one transaction, of status events that follow those of instructions."""
 _PAGE: Final = 10_000
 
 
@@ -65,7 +65,7 @@ def first_history(block: Block, state: core.Version) -> History:
 
 
 def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns]) -> History:
-    """What a block did to the state ``before`` it, executed with these batches."""
+    """Return the history of a block that was executed with these batches on the state ``before``."""
     header, after, retired = block.header, outcome.version, marks.retired_places(outcome)
     tables, states = after.changed_tables(before), (after, before)
     parts = _parts(before, after, tables, header.height)
@@ -117,7 +117,7 @@ def _changes(before: core.Version, after: core.Version, table: int) -> Iterator[
 
 
 def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, bytes], found: set[Mark]) -> Rest:
-    """Return a whole block as the rest, and add the marks of its instructions' own rows."""
+    """Return a whole block as the ``Rest`` for Python, and add the marks of its instructions' own rows."""
     touched: set[tuple[bytes, int]] = set()
     writers: dict[bytes, int] = {}
     for index, item in report:

@@ -78,11 +78,13 @@ class _Explainer:
         self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {
             (Bucket.ESCROWED, each.order): _BY_OPERATION[EnterTradingOrder.code] for each in block.executions
         }
-        """Trading orders are many, so they are known without a search of each feature's rows."""
+        """Caches the causes of each encumbrance. Trading orders, which are many, are known without searching the
+        features.
+        """
         self.causes: defaultdict[bytes, list[Value]] = defaultdict(list)
 
     def add_transfers(self, legs: tuple[tuple[bytes, bytes, bytes], ...]) -> None:
-        """Add a transaction that has only transfers, as (source, target, asset). Most of a large block is these."""
+        """Add a transaction that has only transfers, as (source, target, asset): the usual case in a large block."""
         if (found := self._transfers.get(legs)) is None:
             deliveries = tuple(map(Delivery._make, legs))
             causes = self._block.causes_of(deliveries)

@@ -35,7 +35,7 @@ _ENUMERATIONS: Final = [
     }.items()
 ]
 _INCOMING: Final = {Liquidity.INCOMING: "buy", Liquidity.RESTING: "sell", Liquidity.AUCTION: "auction"}
-"""The incoming side of a trade, by the part of its bid."""
+"""The incoming side of a trade, by the liquidity role of its bid."""
 
 
 def streams_of(after: Readable, executions: Sequence[ExecutionEntry]) -> dict[bytes, list[Value]]:
@@ -62,7 +62,7 @@ def account_stream(account: bytes) -> bytes:
 
 
 def tape_stream(book: bytes, row: BookRow) -> bytes:
-    """A symbol that is listed again for another security begins a new tape."""
+    """Return the stream of a book's trades. A symbol that is listed again for another security begins a new stream."""
     return TAPE_STREAMS + book + sha256(row.security + row.money + b"%d" % row.quoted_per).digest()[:8]
 
 

@@ -1,4 +1,4 @@
-"""Hands a block's everyday events to the compiled core (``native/history/``), and returns what it leaves.
+"""Hands a block's everyday events to the compiled core (``native/history/``), and returns the rest for Python.
 
 The core makes the events and marks of transfers, crossings, ordinary instructions and trading orders. Each other
 movement and instruction comes back with its position, so a rare one does not slow down the rest of its block. The
@@ -28,7 +28,7 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 _MOVED: Final = Struct(">IBBB32s16s32s32sQ")
 _WRITTEN: Final = Struct(">IB32s")
 _NO_BUCKET: Final = 255
-"""In a movement that holds the place of other items. Its amount is their number."""
+"""The bucket number that marks a movement as a placeholder for other items. Its amount is their number."""
 _NO_TABLE: Final = 255
 _OF_ORDERS: Final = (EnterTradingOrder.code, CancelTradingOrder.code)
 _SCHEDULED: Final = -1
@@ -36,7 +36,7 @@ _OWN: Final = tuple(map(int, marks.OF_INSTRUCTIONS))
 
 
 class Rest(NamedTuple):
-    """The events and marks so far, and what they lack.
+    """The events and marks that the core has made, and the items that are left for Python.
 
     ``report``: as from ``report.told``, each item after its position. ``instructions``: the position of each among the
     changed ones, and the number of its last writer. ``searched``: the tables whose ``row_marks`` are done.
@@ -52,7 +52,10 @@ class Rest(NamedTuple):
 def events_in_core(
     header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns], parts: Mapping[int, bytes]
 ) -> Rest | None:
-    """``parts`` are the changed records by table. Return None if the core leaves the whole block."""
+    """Let the core make a block's events and marks, and return the rest; None if it leaves the whole block.
+
+    ``parts`` are the changed records by table.
+    """
     after, told = outcome.version, _Told(header, before, outcome.version)
     if not all(told.add(index, items) for index, items in _told_in_python(outcome)):
         return None
@@ -103,7 +106,7 @@ def _told_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[obj
 
 
 class _Told:
-    """What rules in Python have told, in the core's formats.
+    """The items that Python rules have reported (``Books.told``), in the core's formats.
 
     Executions depend on each other, so the core gets all movements of trading orders. Other items get a placeholder.
     """
@@ -116,7 +119,7 @@ class _Told:
         self.noted: set[bytes] = set()
 
     def add(self, index: int | None, items: Iterable[object]) -> bool:
-        """Return False if the core cannot follow the block's trading orders."""
+        """Add a transaction's reported items. Return False if the core cannot follow the block's trading orders."""
         first = _SCHEDULED if index is None else index
         kept: list[object] | None = None
         for item in items:

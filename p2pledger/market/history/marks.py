@@ -63,7 +63,7 @@ BOOKKEEPING: Final = frozenset(
 )  # fmt: skip
 """Queues and look-up tables, which only repeat other rows."""
 OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
-"""Their keys begin with an instruction."""
+"""The tables whose keys begin with an instruction's identifier."""
 UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
 """Kinds of rows of SHARED that the index does not keep. Each retirement rewrites a whole page, and marks say more."""
 _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).union(
@@ -73,11 +73,11 @@ _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).unio
     if issubclass(row, PartRow) and row.table is Table.SHARED and (feature is RETENTION or issubclass(row, Page))
 )
 _TRADING_KINDS: Final = frozenset(row.kind for row in (BookRow, OpenOrder, FinishedOrder, Trader))
-"""The other rows of ORDER_BOOKS are queues and sums."""
+"""The kinds of rows of ORDER_BOOKS that are not bookkeeping. The others are queues and sums."""
 _RECORDS: Final = tuple(
     bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
 )
-"""How the leaves of records begin. Other retired rows are their dependants."""
+"""The prefixes of the leaves of retired records. Other retired rows are their dependants."""
 PREFIXES: Final = {
     table: [kind.prefix for kind in KINDS.values() if kind.row.table == table]
     for table in {kind.row.table for kind in KINDS.values()} - {Table.INSTRUCTIONS}
@@ -96,7 +96,7 @@ _CONTRACTS: Final = int(Table.CONTRACTS)
 _NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
 _IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
-"""32 bytes in MessagePack."""
+"""Finds each 32-byte string in MessagePack data."""
 _NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
 
 
@@ -145,7 +145,7 @@ def prefix_marks(table: int, key: bytes) -> list[Mark]:
 
 
 def own_marks(changed: set[bytes], touched: set[tuple[bytes, int]]) -> Iterator[Mark]:
-    """Yield the marks of instructions whose own rows changed, given what each transaction wrote or moved units for."""
+    """Yield the marks of instructions whose own rows changed. ``touched`` has (instruction, transaction number)."""
     yield from ((key[:8], number) for key, number in touched if key in changed)
     yield from ((key[:8], OWN_ROWS) for key in changed.difference([key for key, _ in touched]))
 

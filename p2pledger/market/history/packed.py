@@ -31,11 +31,11 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_
 ROOTS, RECENT, SUBTREES, POSTINGS, JOURNAL = range(64, 69)
 OF_ACCOUNT: Final = b"\0"
 OF_STREAM: Final = b"\1"
-"""The first byte of a key of POSTINGS."""
+"""The first byte of a stream's key in POSTINGS."""
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")
 MOST_IN_BLOCK: Final = 1 << 24
-"""Transactions, and numbers of marks. A position is a height times this, plus such a number."""
+"""The limit on a block's transactions and mark numbers. A position is a height times this, plus such a number."""
 PLACE_BYTES: Final = 16
 """The size of a transaction's entry in a list: 8 bytes of its identifier, and 8 of its position."""
 _MOVEMENT: Final = 0
@@ -45,7 +45,9 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Packed:
-    """``parts``: the records of each space but ROOTS and JOURNAL. ``places``: the marks with their positions."""
+    """A block's history as packed records. ``parts`` has the records of each space but ROOTS and JOURNAL, and
+    ``places`` the marks with their positions.
+    """
 
     height: int
     parts: Mapping[int, bytes]
@@ -79,7 +81,7 @@ class Journal:
         self._events, self._postings, self._size = [events], [postings], len(events)
 
     def add(self, event: Value, keys: Iterable[bytes], number: int = 0, sequence: int = 0) -> None:
-        """A key's events are ordered by the two numbers, and then as they were added."""
+        """Add an event under these keys. A key's events sort by ``number``, ``sequence``, and order of addition."""
         data = encode_own(event)
         self._postings += [core.POSTING.pack(key, len(key), number, sequence, self._size) for key in keys]
         self._events += len(data).to_bytes(4, "big"), data

@@ -1,9 +1,9 @@
 """The report of a block: every movement of units, and every row that it changed.
 
-Events, history and statements read it. It is no part of the state: no root commits to it, and nobody votes on it.
-Whoever has a block's outcome and its batches works it out when it is wanted, so a block that nobody asks about costs
-nothing. What rules in Python moved they have told (``Books.told``); what the core decided in bulk follows from the
-bytes of the transactions and their receipts.
+Events, history and statements read it. It is not part of the state: no root commits to it, and nobody votes on it. It
+is derived on demand from a block's outcome and its batches, so a block that nobody asks about costs nothing. Python
+rules report their movements in ``Books.told``. The core's bulk movements follow from the bytes of the transactions and
+their receipts.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class ChangedRow:
 
 
 def movements(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[ReportedMovement]:
-    """All movements of a block in the order in which they were made. ``batches``: those with which it was executed."""
+    """Yield all movements of a block in order. ``batches`` are those with which it was executed."""
     for index, item in told(outcome, batches):
         if isinstance(item, core.PlainMovement):
             yield ReportedMovement(index, movement_of(item))
@@ -63,9 +63,9 @@ def movements(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[Rep
 
 
 def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int | None, object]]:
-    """All that the rules of a block told, in order, each with its transaction, as in ``ReportedMovement``.
+    """Yield all items that a block's rules reported, in order, each with its transaction as in ``ReportedMovement``.
 
-    What the core moved in bulk comes as ``core.PlainMovement``: for whoever has to go through great blocks quickly.
+    The core's bulk movements come as ``core.PlainMovement``, so that large blocks can be read quickly.
     """
     for item in outcome.due.told:
         for each in item if isinstance(item, MovedInBulk | MovedForHolders) else (item,):
@@ -89,7 +89,7 @@ def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[in
 def _in_bulk(
     columns: core.Columns, codes: bytes, start: int, end: int, first: int, dealings: deque[tuple[int, object]]
 ) -> Iterator[tuple[int, object]]:
-    """What the core did between two transactions of a batch, whose first one has the index ``first`` in the block."""
+    """Yield the core's items for transactions ``start`` to ``end`` of a batch that begins at block index ``first``."""
     for plain in columns.movements(codes, start, end) if start < end else ():
         index = first + plain.transaction
         while dealings and dealings[0][0] < index:
@@ -100,7 +100,7 @@ def _in_bulk(
 
 
 def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
-    """The instructions and offers that the core wrote, and what moved by them, in the order of the transactions."""
+    """Yield the instructions and offers that the core wrote, and their movements, in transaction order."""
     for first, written, moved in outcome.dealings:
         told: list[tuple[int, object]] = [*moved_in_bulk(moved)]
         told += [(index, Written(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
@@ -109,7 +109,7 @@ def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
 
 
 def _calls(outcome: Outcome) -> Iterator[tuple[int, object]]:
-    """The movements and runs of the programs that the core called, in the order of the transactions."""
+    """Yield the movements and runs of the programs that the core called, in transaction order."""
     for first, records in outcome.calls:
         for index, record in records_in(records):
             for item in told_by(record):
@@ -117,7 +117,7 @@ def _calls(outcome: Outcome) -> Iterator[tuple[int, object]]:
 
 
 def movement_of(plain: core.PlainMovement) -> Movement:
-    """What the rule of the operation would have moved."""
+    """Convert a movement by the core into the ``Movement`` that the operation's Python rule would have made."""
     source_spot = target_spot = FREE_SPOT
     cause = Cause.OWNER
     if plain.code == Lock.code:
@@ -133,7 +133,7 @@ def movement_of(plain: core.PlainMovement) -> Movement:
 
 
 def changed_rows(before: core.Version, after: core.Version, *, without: Container[int] = ()) -> Iterator[ChangedRow]:
-    """The rows in which two versions of the state differ, by table and key; the cost goes with what differs.
+    """Yield the rows in which two versions of the state differ, by table and key. The cost grows with their number.
 
     ``without``: tables that are left out.
     """

@@ -21,7 +21,7 @@ _DEALING: Final = 1
 _INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
 """The core reads a plain number several times faster than a member of ``Table``."""
 _MANY_ROWS: Final = 1_000
-"""The length of one scan."""
+"""The number of rows read in one scan."""
 _POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
 _BY, _COUNTERPARTY, _REFERENCE, _LOCKED = itemgetter("by", "counterparty", "reference", "irrevocable")(_POSITIONS)
 _PAIR: Final = _POSITIONS["pair"]

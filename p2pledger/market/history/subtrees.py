@@ -16,10 +16,11 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.history.marks import BOOKKEEPING, OF_INSTRUCTIONS
 
 _MIN_ROWS: Final = 1_024
-"""A smaller table is rebuilt whole, unless it belongs to instructions: these grow fast, and reading a table at one
-height passes its later rows too."""
+"""The fewest rows of a table whose subtrees are stored. A smaller table is rebuilt whole, unless it belongs to
+instructions: these grow fast, and reading a table at one height passes its later rows too.
+"""
 _LEFT_OUT: Final = BOOKKEEPING | {Table.SHARED}
-"""Trails seldom prove their rows."""
+"""The tables without stored subtrees, because audit trails seldom prove their rows."""
 _EMPTY: Final = bytes(32)
 _Path = list[tuple[int, bytes]]
 

@@ -47,7 +47,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """What a bucket means for who holds: in words, for people."""
+    """What a bucket means for the holder of its units, in words for the documentation."""
 
     what: str
     title: str
@@ -104,12 +104,14 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
         ),
     }
 )
-"""Each bucket has its facts; a test wants them complete."""
+"""The ``Fact`` of each bucket. A test checks that none is missing."""
 
 
 @dataclass(frozen=True, slots=True)
 class Spot:
-    """Where units lie. ``reference``: b"" of FREE, the controller of LOCKED, the object's id of the others."""
+    """The location of units in a holding. ``reference`` is b"" for FREE, the controller for LOCKED, else an object's
+    id.
+    """
 
     bucket: Bucket
     reference: bytes = b""
@@ -124,7 +126,7 @@ FREE_SPOT: Final = Spot(Bucket.FREE)
 
 @dataclass(frozen=True, slots=True)
 class Encumbrance(TableRow):
-    """ENCUMBRANCES: what an object holds of a holding, in which bucket. A row of zero is not kept."""
+    """ENCUMBRANCES: the amount of a holding that one object encumbers, and its bucket. A row of zero is not kept."""
 
     table: ClassVar[Table] = Table.ENCUMBRANCES
 
@@ -137,12 +139,12 @@ class Encumbrance(TableRow):
 
 
 def encumbrance_key(asset: bytes, account: bytes, reference: bytes) -> bytes:
-    """The encumbrances of one holding are neighbours."""
+    """Return an encumbrance's key. The encumbrances of one holding sort together."""
     return asset + account + reference
 
 
 def amount_in(books: Books, asset: bytes, account: bytes, spot: Spot) -> int:
-    """How much of the holding lies in the spot."""
+    """Return the units of a holding that are in this spot."""
     if spot.bucket is Bucket.FREE:
         return books.holding(asset, account).free
     if spot.bucket is Bucket.LOCKED:
@@ -152,19 +154,19 @@ def amount_in(books: Books, asset: bytes, account: bytes, spot: Spot) -> int:
 
 
 def encumbrances_of(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[Spot, int]]:
-    """The spots of ENCUMBRANCES of one holding and their amounts, by reference; those of LOCKS: ``locked_by``."""
+    """Yield (spot, amount) for a holding's encumbrances, by reference. ``locked_by`` yields its locks."""
     for key, row in books.rows(Encumbrance, asset + account):
         yield Spot(row.bucket, key[48:]), row.amount
 
 
 def locked_by(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[Spot, int]]:
-    """The spots of LOCKS of one holding and their amounts, by controller."""
+    """Yield (spot, amount) for a holding's locks, by controller."""
     for key, row in books.rows(Lock, asset + account):
         yield Spot(Bucket.LOCKED, key[48:]), row.amount
 
 
 def require_in(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> int:
-    """What lies in the spot, if it is enough; ``insufficient_`` free, locked or encumbered otherwise."""
+    """Return the units in a spot. Below ``amount``, refuse with the bucket's ``insufficient_`` reason."""
     present = amount_in(books, asset, account, spot)
     if present < amount:
         reason = _SHORT.get(spot.bucket, Reason.INSUFFICIENT_ENCUMBERED)
@@ -184,7 +186,7 @@ def take_from(books: Books, asset: bytes, account: bytes, spot: Spot, amount: in
 
 
 def put_into(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> None:
-    """Puts units into a spot. ``overflow`` where the holding would exceed 64 bits."""
+    """Put units into a spot. Refuse with ``overflow`` if the holding would exceed 64 bits."""
     holding = books.holding(asset, account)
     if holding.total + amount > U64_MAX:
         raise Refused(Reason.OVERFLOW)
@@ -197,7 +199,7 @@ def put_into(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int
 
 
 def shift(books: Books, asset: bytes, account: bytes, source: Spot, target: Spot, amount: int) -> None:
-    """From one spot of a holding to another. Refusals as in ``take_from``."""
+    """Move units from one spot of a holding to another. It refuses as ``take_from`` does."""
     take_from(books, asset, account, source, amount)
     put_into(books, asset, account, target, amount)
 

@@ -29,7 +29,7 @@ CoreRatio: TypeAlias = tuple[int, int, int]
 
 
 class TaskBooks(Books):
-    """The books of one scheduled task. ``has_runs``: the task has come to work that a compiled core may do."""
+    """The books of one scheduled task. ``has_runs``: the task has reached work that a compiled core may do."""
 
     __slots__ = ("_assets_read", "_branch", "_savepoint", "has_runs", "uses_core")
 
@@ -76,8 +76,8 @@ def in_runs(
 ) -> int:
     """Process up to ``limit`` holders, and return their number.
 
-    Both functions continue after the last holder, process at most so many, and return how many. ``in_core`` may stop
-    anywhere; ``in_python`` stops early only at the end.
+    Both functions continue after the last holder, process at most the given number, and return how many. ``in_core``
+    may stop anywhere; ``in_python`` stops early only at the end.
     """
     if not isinstance(books, TaskBooks):
         return in_python(limit)

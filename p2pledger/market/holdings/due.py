@@ -25,7 +25,7 @@ __all__ = ["Due", "DueItem", "DueKind", "due_key", "next_due_ms", "schedule", "u
 
 @unique
 class DueKind(IntEnum):
-    """The numbers stand in keys of DUE and never change their meaning."""
+    """The kinds of scheduled tasks. The numbers are stored in keys of DUE, and never change their meaning."""
 
     SETTLE = 1
     RECYCLE = 2
@@ -91,7 +91,7 @@ class DueKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Due(TableRow):
-    """DUE: the row says nothing; its key says all."""
+    """DUE: a scheduled task. The key holds all its data."""
 
     table: ClassVar[Table] = Table.DUE
 
@@ -134,7 +134,7 @@ class PostponedFor(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class DueItem:
-    """A key of DUE, taken apart."""
+    """A scheduled task: the decoded fields of a key of DUE."""
 
     time_ms: int
     kind: DueKind
@@ -146,13 +146,13 @@ class DueItem:
 
 
 def due_key(time_ms: int, kind: DueKind, reference: bytes) -> bytes:
-    """``reference`` has 32 bytes."""
+    """Return a scheduled task's key in DUE. ``reference`` has 32 bytes."""
     assert len(reference) == 32, "a scheduled task has a reference of 32 bytes"
     return min(time_ms, U64_MAX).to_bytes(8, "big") + bytes((kind,)) + reference
 
 
 def schedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> None:
-    """Puts an item into the queue. One whose time has passed is done in the next block. Twice is once."""
+    """Schedule a task. One whose time has passed runs in the next block. Scheduling it twice has no further effect."""
     task = due_key(time_ms, kind, reference)
     _unpark(books, task)
     books.put(Due, task, Due())
@@ -224,6 +224,6 @@ def _unpark(books: Books, task: bytes) -> None:
 
 
 def next_due_ms(state: Readable) -> int | None:
-    """The time of the first item of the queue; None where there is none."""
+    """Return the time of the first scheduled task, or None if the queue is empty."""
     page = state.scan(Table.DUE, limit=1)
     return int.from_bytes(page[0][0][:8], "big") if page else None

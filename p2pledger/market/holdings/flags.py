@@ -11,7 +11,7 @@ __all__ = ["set_account_flag", "set_asset_flag"]
 
 
 def set_account_flag(books: Books, account: bytes, flag: AccountFlag, on: bool) -> None:
-    """``unknown_account`` where there is none."""
+    """Set or clear a flag of an account. Refuse with ``unknown_account`` if it does not exist."""
     row = require_account(books, account)
     flags = row.flags | flag if on else row.flags & ~flag
     if flags != row.flags:
@@ -19,7 +19,7 @@ def set_account_flag(books: Books, account: bytes, flag: AccountFlag, on: bool) 
 
 
 def set_asset_flag(books: Books, asset: bytes, flag: AssetFlag, on: bool) -> None:
-    """``unknown_asset`` where there is none."""
+    """Set or clear a flag of an asset. Refuse with ``unknown_asset`` if it does not exist."""
     row = require_asset(books, asset)
     flags = row.flags | flag if on else row.flags & ~flag
     if flags != row.flags:

@@ -70,7 +70,8 @@ class Note(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Movement:
-    """``source`` None: units come into being or arrive; ``target`` None: they cease to be or depart.
+    """A movement of units. ``source`` is None if they are created or arrive from another register, and ``target`` is
+    None if they are destroyed or depart.
 
     ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
     ``is_owed``: the ledger performs a repo or a contract, or collects a debt.
@@ -111,7 +112,9 @@ _WITHOUT_TARGET: Final = frozenset({Cause.DESTRUCTION, Cause.DEPARTURE, Cause.RE
 
 @dataclass(frozen=True, slots=True)
 class MovedInBulk:
-    """What due settlements moved that the core made, as it tells it (``Branch.settle_due``); read when it is wanted."""
+    """The packed movements of the settlements that the core has run (``Branch.settle_due``). They are decoded on
+    demand.
+    """
 
     data: bytes
 
@@ -128,7 +131,7 @@ _CAUSES: Final = {Bucket.SETTLING: Cause.SETTLEMENT, Bucket.COMMITTED: Cause.RET
 
 
 def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
-    """The movements that the core tells apart (``Branch.dealings_moved``), each with the index of its transaction."""
+    """Decode the core's packed movements (``Branch.dealings_moved``). Yield each with its transaction's index."""
     for index, operation, left, came, reference, asset, giver, taker, amount in _MOVED.iter_unpack(data):
         source, target = (Spot(Bucket(bucket), reference) if bucket else FREE_SPOT for bucket in (left, came))
         is_release = source.bucket is Bucket.ESCROWED and giver == taker
@@ -137,11 +140,12 @@ def moved_in_bulk(data: bytes) -> Iterator[tuple[int, Movement]]:
 
 
 class Guard(Protocol):
-    """Asked where the asset has one of ``asset_flags``, or an account of either side one of ``account_flags``.
+    """Validates movements whose asset has one of ``asset_flags``, or whose source or target has one of
+    ``account_flags``.
 
-    ``leaving`` and ``entering`` raise Refused, with the name of the rule; the books are as they were before the
-    movement. ``moved`` hears of it when it is done: it keeps counters, and yields the movements that follow, each of
-    which is made before it goes on. It must not refuse.
+    ``leaving`` and ``entering`` see the books before the movement, and raise Refused with the name of the rule.
+    ``moved`` is called after the movement, and must not refuse. It updates counters and yields follow-up movements,
+    each of which is made before it continues.
     """
 
     @property
@@ -158,6 +162,6 @@ class Guard(Protocol):
 
 
 class SupplyGuard(Protocol):
-    """Asked about every creation and destruction. Raises Refused, with the name of the rule."""
+    """Validates every creation and destruction of units. It raises Refused with the name of the rule."""
 
     def judge(self, books: Books, place: BlockContext, movement: Movement, /) -> None: ...

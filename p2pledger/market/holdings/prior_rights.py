@@ -22,7 +22,7 @@ SUMMED_BUCKETS: Final = (Bucket.PAID_IN, Bucket.PLEDGED)
 
 @dataclass(frozen=True, slots=True)
 class BucketSum(PartRow):
-    """Under an asset, an account and a bucket. A sum of zero has no row."""
+    """A holding's total in one bucket, by asset, account and bucket. A sum of zero has no row."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 184

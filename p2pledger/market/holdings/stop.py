@@ -54,7 +54,7 @@ def is_stopped(state: Readable) -> bool:
 
 
 def stopped_ms(books: Books, place: BlockContext, due_ms: int) -> int:
-    """Return the time since a stop began, if it has ended, and after ``due_ms`` or just before it; else 0."""
+    """Return the time since the latest stop began, if it has ended and has delayed a task due at ``due_ms``; else 0."""
     row = books.row(MarketStop, STOP_KEY)
     if row is None or not row.resumed_ms:
         return 0

@@ -1,4 +1,4 @@
-"""Views for programs: the directory of parties, an operation's required signers, and read access."""
+"""Views for client software: the directory of parties, an operation's required signers, and read access."""
 
 from __future__ import annotations
 

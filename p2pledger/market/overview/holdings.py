@@ -68,7 +68,7 @@ def positions_page(read: Reading, fields: Fields) -> PositionsPage:
 
 
 def _rank(subject: bytes, account: bytes) -> bytes:
-    """A party's own account comes before its others."""
+    """Return an account's sort key, by which a party's own account comes before its others."""
     return bytes((account != subject,)) + account
 
 
@@ -123,7 +123,7 @@ def _merged(holds: list[Held], summed: set[Spot]) -> Iterator[Held]:
 
 
 def _held_line(held: Held) -> HeldLine:
-    """Units beyond the limit on spots are held as a sum, and have no reference."""
+    """Return the line of a hold. Units beyond the limit on spots are held as a sum, and have no reference."""
     if held.spot == UNREAD_SPOT:
         return HeldLine(held.order, "encumbered", b"", held.amount, "as in the bucket of each unit")
     reference = held.spot.reference if any(held.spot.reference) else b""
@@ -148,7 +148,7 @@ def investor(read: Reading, fields: Fields) -> Investor:
 
     for line in queries.holdings_of_all(read.version, read.accounts(party)):
         account = line.account
-        # What an omnibus account of his holds for others is not his.
+        # Units that the party's omnibus account holds for customers are not its own.
         others = allocated(read.books, account, line.asset) if is_omnibus(read.books, account) else 0
         add(line.asset, account, line.holding.free - others, line.holding.locked, 0)
     for key, share in read.indexed(SHARES, {party}):

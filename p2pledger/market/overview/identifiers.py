@@ -102,7 +102,10 @@ def _records(read: Reading, name: str, digits: str) -> Iterator[IdentifierLine]:
 
 
 def _transactions(read: Reading, digits: str) -> Iterator[IdentifierLine]:
-    """Receipts sort by their last valid height, so this takes two reads for each height of the replay window."""
+    """Yield the transactions with this prefix.
+
+    Receipts sort by their last valid height, so this takes two reads for each height of the replay window.
+    """
     after = None
     while may_find_transactions(read, digits) and (page := read.version.scan(Table.REPLAY, b"", after, 1)):
         valid_until = page[0][0][:8]

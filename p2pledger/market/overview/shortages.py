@@ -35,7 +35,7 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
         raise NoView("bad_arguments", f"a transaction has at most {MAX_GAS} gas")
     place = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
     try:
-        # As in a block: who has to sign is asked of all of them before anything is done.
+        # As in a block, the signers of all operations are determined before any is executed.
         signers = [account for each in operations for account in RULES[type(each)].must_sign(books, each)]
         if not all(map(read.scope.may_read, signers)):
             return Shortages(())

@@ -15,7 +15,7 @@ from p2pledger.primitives.responses.views import TaskLine, Tasks
 __all__ = ["tasks"]
 
 _PAGE: Final = 5_000
-"""Each page costs all of the party's tasks, since a shortfall depends on the trades before it."""
+"""The tasks on one page. Each page computes all of the party's tasks, since a shortfall depends on earlier trades."""
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:

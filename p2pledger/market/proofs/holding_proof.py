@@ -1,25 +1,25 @@
 """A proof of one holding, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
 
-A seller who shows such a file to a counterparty needs no node to be asked and nobody to be believed:
+A counterparty can check such a file without asking a node or trusting anybody:
 
     holding proof = [1, bytes(finality proof), account, asset, [bytes(row proof), ...]]
 
 The finality proof (``finality.py``) shows that a header is final; the header carries the root of the state after its
-parent; and under that root stand, each by a proof of its presence or absence, these rows in this order:
+parent; and these rows are proved present or absent under that root, in this order:
 
     row            says
-    ASSETS         that the asset exists, and whether a regulatory order or a stop lies on it
-    HOLDINGS       what the account holds: free, and encumbered
-    ACCOUNTS       that the account exists, and whether an order lies on it, or others stand behind it (omnibus)
+    ASSETS         that the asset exists, and whether a regulatory order or a stop applies to it
+    HOLDINGS       the account's free and encumbered units
+    ACCOUNTS       that the account exists, and whether it is under an order or is an omnibus account
     OWNERS         whose account it is, if it is not a party's own
-    ACCOUNTS       of that owner: whether an order lies on it (the account's own row again where it is its own)
+    ACCOUNTS       of that owner: whether it is under an order (the account's row again if it has no other owner)
     INSTRUMENTS    whether the asset was described, and whether it is a native holding or a mirror of another register
 
-What it shows was true after one block. It is no promise that the units are still there: whoever needs that has them
-locked, or settles by delivery versus payment.
+The proof describes the state after one block. It does not promise that the units are still there: for that, have them
+locked, or settle by delivery versus payment.
 
-*Unencumbered* is said of an amount only if the free part of the holding covers it, and neither the asset nor the
-account nor its owner is under an order: an order stands in a flag of the very rows that are proved.
+An amount is *unencumbered* only if the free part of the holding covers it, and neither the asset nor the account nor
+its owner is under a regulatory order. Such an order sets a flag in the proved rows.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ __all__ = [
 MAX_HOLDING_PROOF_BYTES: Final = MAX_FINALITY_BYTES + 8 * 1024 * 1024
 _ROWS: Final = 6
 _OWNERS: Final = 3
-"""Which of the rows says whose account it is."""
+"""The index of the proved row that names the account's owner."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class HoldingProof:
 
     @classmethod
     def decode(cls, data: bytes) -> HoldingProof:
-        """PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode a proof file. Raise PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         values = decode(data, limit_bytes=MAX_HOLDING_PROOF_BYTES, what="holding proof")
         fields = Fields(values, what="holding proof", count=5, version=1)
         finality = fields.binary("finality", most=MAX_FINALITY_BYTES)
@@ -82,7 +82,7 @@ class HoldingProof:
 
 @dataclass(frozen=True, slots=True)
 class ProvedHolding:
-    """What a file shows: after the block of ``height`` the account held so much, and what lay on it."""
+    """A verified holding: the account's units after the block of ``height``, and any restrictions on them."""
 
     finality: Finality
     height: int
@@ -91,20 +91,20 @@ class ProvedHolding:
     asset: bytes
     decimals: int
     name: str
-    """Of the asset."""
+    """The asset's name."""
     free: int
     encumbered: int
     nature: str
     """native or mirror; empty where the asset was never described."""
     obstacles: tuple[str, ...]
-    """Why nothing of it is unencumbered, whatever the free part is; empty is how it should be."""
+    """The reasons why none of the units is unencumbered, however many are free. Normally empty."""
 
     def is_unencumbered(self, amount: int) -> bool:
-        """Whether this amount is free of all locks, reservations and regulatory orders."""
+        """Return whether this amount is free of all locks, reservations and regulatory orders."""
         return not self.obstacles and 0 < amount <= self.free
 
     def why_not(self, amount: int) -> str:
-        """A sentence for an amount that is not unencumbered; empty for one that is."""
+        """Return why an amount is not unencumbered, as a sentence; empty if it is unencumbered."""
         if self.obstacles:
             return "; ".join(self.obstacles)
         if self.is_unencumbered(amount):
@@ -113,7 +113,7 @@ class ProvedHolding:
 
 
 def rows_to_prove(account: bytes, owner: bytes, asset: bytes) -> tuple[tuple[int, bytes], ...]:
-    """(table, key) of the rows of a file, in their order."""
+    """Return (table, key) of the rows that a holding proof contains, in order."""
     return (
         (Table.ASSETS, asset),
         (Table.HOLDINGS, holding_key(asset, account)),
@@ -125,17 +125,17 @@ def rows_to_prove(account: bytes, owner: bytes, asset: bytes) -> tuple[tuple[int
 
 
 def owner_in(account: bytes, row: bytes | None) -> bytes:
-    """Whose account it is by a row of OWNERS; without one it is its own."""
+    """Return an account's owner from its row of OWNERS. An account without that row owns itself."""
     return account if row is None else Owner.decode(row).owner
 
 
 def proved_owner(root: bytes, account: bytes, rows: Sequence[bytes]) -> bytes:
-    """Whose account it is by the proofs of a file. PeerFault ``bad_proof`` or ``wrong_row`` where they do not say."""
+    """Return an account's owner from a file's row proofs, or raise PeerFault ``bad_proof`` or ``wrong_row``."""
     return owner_in(account, proved_row(root, rows[_OWNERS], (Table.OWNERS, account)))
 
 
 def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | None:
-    """The row that a proof shows, which must be the one that is wanted."""
+    """Verify a row proof and return the row. Raise PeerFault ``wrong_row`` unless it is the ``wanted`` (table, key)."""
     table, key, row = proofs.verify(root, data)
     if (table, key) != wanted:
         raise PeerFault(f"a row of {Table(table).name} is proved in the place of another one", code="wrong_row")
@@ -143,18 +143,18 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
 
 
 def check_holding(data: bytes, genesis_hash: Trusted = None) -> ProvedHolding:
-    """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
+    """Verify a holding proof, and return the holding. With ``genesis_hash`` None, the file's own genesis is trusted.
 
-    PeerFault with one of the codes of ``check_finality``, or ``bad_proof`` where a row does not stand under the root of
-    the final header, ``wrong_row`` where it is another row than its place wants, ``unknown_holding`` where the asset or
-    the account is proved not to exist.
+    Raise PeerFault with a code of ``check_finality``, or ``bad_proof`` if a row is not under the final header's root,
+    ``wrong_row`` if it is not the row expected in its place, or ``unknown_holding`` if the asset or the account is
+    proved not to exist.
     """
     proof = HoldingProof.decode(data)
     return holding_under(check_finality(proof.finality, genesis_hash), proof.account, proof.asset, proof.rows)
 
 
 def holding_under(finality: Finality, holder: bytes, held: bytes, proved: Sequence[bytes]) -> ProvedHolding:
-    """What the proofs of ``rows_to_prove`` show under a final header. PeerFault as from ``check_holding``."""
+    """Verify the proofs of ``rows_to_prove`` under a final header. Raise PeerFault as ``check_holding`` does."""
     root = finality.header.parent_state_root
     owner = proved_owner(root, holder, proved)
     wanted = rows_to_prove(holder, owner, held)
@@ -181,7 +181,7 @@ def holding_under(finality: Finality, holder: bytes, held: bytes, proved: Sequen
 
 
 def _obstacles(asset: Asset, account: Account, owner: Account | None, nature: str) -> tuple[str, ...]:
-    """Why nothing of the holding is unencumbered, in sentences."""
+    """Return the reasons why none of a holding's units is unencumbered, as sentences."""
     found: Sequence[tuple[bool, str]] = (
         (bool(asset.flags & AssetFlag.ORDERED), "the asset is under a regulatory order"),
         (bool(account.flags & AccountFlag.ORDERED), "the account is under a regulatory order"),

@@ -53,7 +53,7 @@ def is_record_proof(data: bytes) -> bool:
 
 
 def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
-    """Return what a file proves. With ``genesis_hash`` None, the file's own genesis is trusted.
+    """Verify a record proof, and return the record. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``bad_proof`` or ``wrong_subject``.
     """

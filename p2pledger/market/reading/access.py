@@ -27,19 +27,19 @@ __all__ = ["PAGE", "NoView", "Reading", "operations_of", "optional"]
 RowT = TypeVar("RowT", bound=Row)
 
 PAGE: Final = 1_000
-"""Most lines of an answer that comes in pages."""
+"""The limit on lines in one page of a response."""
 _MOST_OPERATIONS: Final = 256
-"""Most operations that one question is about."""
+"""The limit on operations in one query."""
 _MOST_OPERATION_BYTES: Final = 65_536
-"""Most bytes of one of them."""
+"""The limit on the size of one of these operations."""
 
 
 class NoView(NoAnswer):
-    """A view has no response."""
+    """Raised when a view cannot answer, as for an unknown record or a reader that is not entitled."""
 
 
 class Reading:
-    """What a view reads from, for whom, by the key of his session, and how much he may read."""
+    """The context of a view: the state that it reads, the reader's session key, and the reader's entitlements."""
 
     def __init__(self, version: Readable, place: BlockContext, reader: bytes, scope: Reader | None = None) -> None:
         self.version, self.place, self.reader = version, place, reader
@@ -57,7 +57,7 @@ class Reading:
         return self._decimals[asset]
 
     def name(self, party: bytes | None) -> str:
-        """The name of a party; empty for accounts of nobody."""
+        """Return a party's name; empty for None, or for an account that is not a party."""
         row = None if party is None else party_named(self.books, party)
         return "" if row is None else row.name
 
@@ -67,17 +67,18 @@ class Reading:
         return self.books if self.scope.reads_all else Books(self.scope.known(self.version))
 
     def owner_name(self, account: bytes) -> str:
-        """The name of an account's party; empty if it has none, or the reader may not know it."""
+        """Return the name of an account's party; empty if it has none, or the reader may not know it."""
         return self.name(party_of(self.known, account))
 
     def called(self, account: bytes) -> str:
-        """The same, or else the account's first digits."""
+        """Return the name of an account's party if the reader may know it, or else the account's first 16 digits."""
         return self.owner_name(account) or account.hex()[:16]
 
     def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
-        """(key, row) of the rows that may have this value in some field: those whose bytes have the value's.
+        """Yield (key, row) of the rows whose encoding contains this value's, and which may therefore have it in a
+        field.
 
-        Whoever looks for few rows in a great table does not decode the others.
+        This finds a few rows in a large table without decoding the others.
         """
         wanted = encode(value)
         for key, data in queries.rows(self.version, kind.table, after=after or None):
@@ -157,22 +158,24 @@ class Reading:
             raise NoView("unknown_account", f"there is no account {account.hex()}")
 
     def accounts(self, subject: bytes) -> list[bytes]:
-        """A party's accounts, as far as the reader may know them. An account that is no party stands for itself."""
+        """Return a party's accounts, as far as the reader may know them. Any other account gives only itself."""
         self.require_account(subject)
         return list(accounts_of(self.known, subject)) or [subject]
 
     def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
-        """The same, where he may read what concerns each of them. ``what``: ``the tasks of``."""
+        """Return ``accounts(subject)``, or refuse unless the reader may read each. ``what`` is such as
+        ``the tasks of``.
+        """
         accounts = self.accounts(subject)
         for account in accounts:
             self.scope.require(what, [account])
         return accounts
 
     def require_reader(self, account: bytes) -> None:
-        """NoView unless the key of the session belongs today to the account as which somebody wants to read.
+        """Raise NoView unless the session's key is in the current policy of the account that is named as the reader.
 
-        One reads as a party, or as an account of nobody; not as an account of a party's that a custodian may have the
-        key of: he would see through it what the party has with others.
+        That account must be a party, or belong to none. A party's other accounts are refused, because a custodian may
+        have their keys, and would then see the party's holdings elsewhere.
         """
         row = self.scope.books.account(account)
         if row is None or self.reader not in (key for key, _ in row.policy.keys):
@@ -182,13 +185,13 @@ class Reading:
 
 
 def operations_of(fields: Fields) -> Iterator[Operation]:
-    """The operations that a question is about, given as their canonical arrays."""
+    """Yield the operations of a query, which are given as their canonical arrays."""
     for data in fields.binaries("operations", most=_MOST_OPERATIONS):
         yield read_operation(decode(data, limit_bytes=_MOST_OPERATION_BYTES, what="operation"))
 
 
 def optional(fields: Fields, name: str, width: int = 32) -> bytes:
-    """Bytes of this width, or none."""
+    """Read an optional argument: exactly ``width`` bytes, or empty."""
     value = fields.binary(name, most=width)
     if value and len(value) != width:
         raise PeerFault(f"{name} has {len(value)} bytes, not {width} or none", code="malformed")

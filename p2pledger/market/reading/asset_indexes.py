@@ -22,13 +22,13 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import AssetKind
 
 ANY_ASSET: Final = bytes(16)
-"""Lists a row whose assets are unknown. Every reorganisation reads it."""
+"""The subject under which a row with unknown assets is listed. Every reorganisation reads such rows."""
 _PAGE: Final = 256
 
 
 @lru_cache(maxsize=4_096)
 def _subject(asset: bytes) -> bytes:
-    """Names of assets often begin alike, and an entry keeps only the first bytes of its subject."""
+    """Return an asset's index subject. It is hashed, since names often begin alike and entries keep only a prefix."""
     return sha256(asset).digest()
 
 

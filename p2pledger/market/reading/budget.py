@@ -18,7 +18,7 @@ MAX_ROWS: Final = 2_000_000
 CURSOR: Final = Blob("after", 0, 128)
 """The last argument of a view that uses ``page_of``."""
 _PAGE_BYTES: Final = 524_288
-"""Half of what a client accepts."""
+"""The byte limit of a page: half of the response size that a client accepts."""
 
 
 class Budgeted:

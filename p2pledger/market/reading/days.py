@@ -20,11 +20,11 @@ __all__ = ["calendar_of", "close_of"]
 
 
 def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
-    """The calendar by which the days of a register (4 bytes) end, or those of all registers; ``NO_CALENDAR``, which
-    goes by UTC, where no keeper has made one. Of several of one keeper the first by name counts. A register
-    keeps its calendar under a successor.
+    """Return the calendar that ends the days of a register (4 bytes), or of all registers.
 
-    ``limit`` bounds the number of registers and of calendars that are read.
+    It is ``NO_CALENDAR``, which uses UTC, if no keeper has created one. If a keeper has several, the first by name
+    counts. A register keeps its calendar under a successor. ``limit`` bounds the number of registers and of calendars
+    that are read.
     """
     books = Books(state)
     keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}
@@ -37,5 +37,5 @@ def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None
 
 
 def close_of(calendar: CalendarRow, day: int) -> int:
-    """The last millisecond of a day."""
+    """Return the last millisecond of a day."""
     return calendar.time_ms(day + 1, 0) - 1

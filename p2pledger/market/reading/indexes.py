@@ -34,9 +34,9 @@ RowT = TypeVar("RowT", bound=Row)
 
 SUBJECT_BYTES: Final = 6
 PAGE_BYTES: Final = 576
-"""A page is hashed whenever it changes, and an index node stores each of its versions, so pages are small."""
+"""The size of an index page. It is small, since each change rehashes it and an index node stores every version."""
 EVERYBODY: Final = bytes(32)
-"""The subject of rows that are few, and whose readers the row does not name."""
+"""The subject for rows that are few and do not name their readers."""
 COMPLETE: Final = b"\xff"
 """The cursor after all rows."""
 ON_REQUEST: Final = {
@@ -52,7 +52,7 @@ GATES: Final = (Gate.VIEW_INDEXES, Gate.OPEN_BUSINESS_FOLLOWS)
 
 @dataclass(frozen=True, slots=True)
 class IndexPage(PartRow):
-    """Under the number of an index and an upper bound, padded with 0xff: the entries since the previous bound."""
+    """Keyed by the number of an index and an upper bound, padded with 0xff: the entries since the previous bound."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 80
@@ -62,7 +62,7 @@ class IndexPage(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexCount(PartRow):
-    """Under the number of a counting index and a subject: how many rows have that subject. Zero is not stored."""
+    """Keyed by the number of a counting index and a subject: how many rows have that subject. Zero is not stored."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 81
@@ -72,7 +72,7 @@ class IndexCount(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexProgress(PartRow):
-    """Under ``progress_key``: the rows up to ``cursor`` (a table's number and a key) are in the indexes of one gate.
+    """Keyed by ``progress_key``: the rows up to ``cursor`` (a table's number and a key) are in the indexes of one gate.
     These indexes are used once all rows are.
 
     ``has_failed``: an index function had a fault. The indexes are no longer written or used.
@@ -87,7 +87,7 @@ class IndexProgress(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexRequest(PartRow):
-    """Under the number of a table in ``ON_REQUEST``: the last block that changed the subjects of one of its rows."""
+    """Keyed by the number of a table in ``ON_REQUEST``: the last block that changed the subjects of one of its rows."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 155
@@ -144,12 +144,12 @@ def progress_key(gate: Gate) -> bytes:
 
 @lru_cache(maxsize=4)
 def _decoded_progress(stored: bytes) -> IndexProgress:
-    """Every block reads these rows, which rarely change."""
+    """Decode an ``IndexProgress`` row, with a cache: every block reads these rows, and they rarely change."""
     return decoded_row(IndexProgress, stored)
 
 
 def progress_of(books: Books, gate: Gate = Gate.VIEW_INDEXES) -> IndexProgress | None:
-    """Return None before the first block that has the gate's indexes and a row for them."""
+    """Return the progress of a gate's indexes; None before the first block that has them and a row for them."""
     stored = books.read(IndexProgress.table, progress_key(gate))
     return None if stored is None else _decoded_progress(stored)
 
@@ -194,7 +194,7 @@ def key_parts(state: Readable, index: Index[Any], subject: bytes, start: bytes) 
 
 
 def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[bytes, int]) -> None:
-    """Add each entry so many times, or remove it for a negative number. Removing a missing entry has no effect."""
+    """Apply a change in count to each entry: add copies, or remove them. Removing a missing entry has no effect."""
     books = Books(branch)
     number, waiting = bytes((index.number,)), sorted((entry for entry in changes if changes[entry]), reverse=True)
     if not index.width:

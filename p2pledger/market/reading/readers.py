@@ -72,32 +72,33 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 READERS: Final = "readers"
-"""The topic of the claim by which the keeper of a register decides."""
+"""The topic of the claim by which a register's keeper votes to close the network."""
 ENTITLED: Final = "entitled"
-"""Its value: only those entitled are to read."""
+"""The value of that claim which votes for a closed network."""
 NODES: Final = "nodes hold everything"
-"""Why a node's key reads all data."""
+"""The reason given when a node's key may read all data."""
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
 _PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
-"""Tables that are not handed out row by row: who stands behind an account is for those entitled to it; and what a party
-holds in all, less what is in its own accounts, is its share behind those of others."""
+"""The tables that are never served row by row. Only entitled readers may learn an omnibus account's beneficiaries, and
+a party's total less its own accounts would reveal its shares in such accounts.
+"""
 _MOST_REMEMBERED: Final = 65_536
-"""Most answers that a reader remembers."""
+"""The limit on access decisions that a ``Reader`` caches."""
 
 
 def keepers_of(books: Books) -> tuple[bytes, ...]:
-    """The parties that keep the registers, each once, in the order of these."""
+    """Return the keepers of the registers, each once, in register order."""
     return tuple(dict.fromkeys([row.depository for _, row in books.rows(Register)]))
 
 
 def wants_closed(books: Books, keeper: bytes) -> bool:
-    """Whether a keeper has decided that only those entitled read."""
+    """Return whether a keeper has voted to close the network."""
     claim = books.row(Claim, keeper + topic_key(READERS) + keeper)
     return claim is not None and claim.value == ENTITLED and not claim.until_ms
 
 
 def is_closed(books: Books) -> bool:
-    """Whether only those entitled read in this network."""
+    """Return whether the network is closed, so that clients read only the data that they are entitled to."""
     if books.is_empty(Table.CLAIMS):
         return False
     keepers = keepers_of(books)
@@ -105,15 +106,17 @@ def is_closed(books: Books) -> bool:
 
 
 class Reader:
-    """What one key may read in one version of the state. ``name`` is that of its session, ``node_key`` the key of the
-    node that answers."""
+    """The read access of one key in one version of the state.
+
+    ``name`` is the name of its session, and ``node_key`` the key of the node that answers.
+    """
 
     def __init__(self, state: Readable, key: bytes, name: str = "", node_key: bytes = b"") -> None:
         self.key, self.name = key, name
         self._books = Books(state)
         self._remembered: dict[tuple[bytes, bytes | None], str] = {}
         self.all_because = NODES if key == node_key != b"" else self._all_because(state)
-        """Why it may read everything; empty where it may not."""
+        """The reason why the reader may read everything; empty if it may not."""
 
     @property
     def books(self) -> Books:
@@ -125,7 +128,7 @@ class Reader:
         return bool(self.all_because)
 
     def may_read(self, account: bytes, asset: bytes | None = None) -> str:
-        """Why it may read what concerns an account, or what this has of an asset; empty where it may not."""
+        """Return the reason why the reader may read an account, or its holding of an asset; empty if it may not."""
         if self.all_because:
             return self.all_because
         place = account, asset
@@ -136,11 +139,11 @@ class Reader:
         return self._remembered[place]
 
     def may_read_any(self, accounts: Iterable[bytes], asset: bytes | None = None) -> bool:
-        """Whether it may read what concerns all of these, for one of them."""
+        """Return whether the reader may read at least one of these accounts."""
         return self.reads_all or any(self.may_read(account, asset) for account in accounts)
 
     def may_read_asset(self, asset: bytes) -> bool:
-        """Whether it may read who holds an asset."""
+        """Return whether the reader may read all holdings of an asset."""
         return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
 
     def known(self, state: Readable, asset: bytes | None = None) -> Readable:
@@ -163,16 +166,16 @@ class Reader:
         return tuple(asset for asset, _ in self._books.rows(Asset) if self.may_read_asset(asset))
 
     def require_table(self, table: int) -> None:
-        """NotEntitled for a table whose rows nobody gets, even in an open network."""
+        """Raise NotEntitled for a table whose rows nobody gets, even in an open network."""
         if table in _PRIVATE:
             raise NotEntitled(f"table {table} can be read only through the view look_through, by entitled readers")
 
     def may_read_table(self, table: int) -> bool:
-        """Whether it may read a table from end to end."""
+        """Return whether the reader may read a whole table."""
         return self.reads_all or TABLES[table] is Tells.PUBLIC
 
     def may_read_row(self, table: int, key: bytes) -> bool:
-        """Whether it may read what stands under a key."""
+        """Return whether the reader may read the row under a key."""
         tells = TABLES[table]
         if self.reads_all or tells in (Tells.PUBLIC, Tells.NAMED):
             return True
@@ -184,17 +187,19 @@ class Reader:
         return self.may_read_any((key[place : place + 32] for place in tells.accounts), asset)
 
     def holders_in(self, places: Iterable[tuple[int, bytes]]) -> frozenset[bytes]:
-        """Of the holdings among these rows that it may read, the accounts and their parties: who may know a holding may
-        know whose it is, and whether an order lies on him."""
+        """Return the accounts, and their parties, of the readable holdings among these rows.
+
+        A reader of a holding may also learn its owner, and whether that owner is under a regulatory order.
+        """
         held = [key for table, key in places if table == Table.HOLDINGS and self.may_read_row(table, key)]
         accounts = [key[16:] for key in held if self._books.read(Table.HOLDINGS, key) is not None]
         return frozenset([*accounts, *(holder_of(self._books, account) for account in accounts)])
 
     def may_see_beside(self, table: int, key: bytes, beside: bytes) -> bool:
-        """Whether it may have the proof that nothing stands under a key. That shows the row ``beside`` it.
+        """Return whether the reader may have the proof that a key is absent, which reveals the row ``beside`` it.
 
-        Parties that hold in their own name are not in OWNERS. To prove what they hold they may show one row there. It
-        follows from their account which one that is, so nobody sees the table row by row.
+        Parties that hold in their own name are not in OWNERS, so proving their holdings may reveal one row there. Their
+        account determines which row, so nobody can enumerate the table.
         """
         if self.reads_all or TABLES[table] is Tells.PUBLIC:
             return True
@@ -205,7 +210,9 @@ class Reader:
         return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
-        """NotEntitled unless it may have all these proofs: (table, key, the key of the row that the proof shows)."""
+        """Raise NotEntitled unless the reader may have all these proofs, given as (table, key, key of the revealed
+        row).
+        """
         if self.reads_all:
             return
         holders = self.holders_in((table, key) for table, key, _ in proofs)
@@ -217,16 +224,16 @@ class Reader:
                 raise self.refusal(f"the proof that this row is not in table {name}: it would show another")
 
     def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
-        """NotEntitled unless it may read what concerns one of these accounts. ``what``: ``the positions of``.
+        """Raise NotEntitled unless the reader may read one of these accounts. ``what`` is such as ``the positions of``.
 
-        The refusal names the accounts, so they must come from the question and not from a record.
+        The refusal names the accounts, so they must come from the query and not from a record.
         """
         listed = tuple(accounts)
         if not self.may_read_any(listed, asset):
             raise self.refusal(f"{what} {' and '.join(map(self._called, listed))}")
 
     def refusal(self, what: str) -> NotEntitled:
-        """To be raised where it may not read this."""
+        """Return the NotEntitled error for data that the reader may not read, for the caller to raise."""
         keepers = ", ".join(map(self._called, keepers_of(self._books)))
         sentence = (
             f"{self.name or self.key.hex()[:16]} may not read {what}. In this closed network members read only their "
@@ -250,8 +257,10 @@ class Reader:
         return ""
 
     def _named(self) -> Iterator[bytes]:
-        """The parties that the session may be named after: a member of the genesis, one that came later, or one by its
-        account in hexadecimal, as for names that do not fit."""
+        """Yield the parties that the session's name may stand for.
+
+        The name is that of a genesis member or a later party, or an account in hexadecimal if the name does not fit.
+        """
         if _ACCOUNT.fullmatch(self.name):
             yield bytes.fromhex(self.name)
         yield account_named(self.name)
@@ -270,7 +279,7 @@ class Reader:
         return ""
 
     def _of_asset(self, asset: bytes) -> Iterator[bytes]:
-        """Who may read everything about an asset."""
+        """Yield the accounts that may read everything about an asset: its depository and its issuer."""
         register, row = self._books.register(asset[12:]), self._books.asset(asset)
         if register is not None:
             yield register.depository
@@ -282,13 +291,13 @@ class Reader:
         return row is not None and any(key == self.key for key, _ in row.policy.keys)
 
     def _called(self, account: bytes) -> str:
-        """Parties are public. Whose another account is, a refusal must not tell."""
+        """Return a party's name, or else the account's first digits. A refusal must not reveal an account's owner."""
         row = party_named(self._books, account)
         return account.hex()[:16] if row is None else row.name
 
 
 class Tells(Enum):
-    """To whom a closed network tells something, beside those who may read everything."""
+    """The audience of some data in a closed network, in addition to readers with full access."""
 
     PUBLIC = "to everybody"
     NAMED = "to whoever can name it by its identifier"
@@ -309,14 +318,14 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "block_parts": Tells.ALL,
         "transactions": Tells.OWN,  # and whatever one can name
         "lookup": Tells.NAMED,
-        "simulate": Tells.NAMED,  # with signatures that hold
+        "simulate": Tells.NAMED,  # with valid signatures
         "check": Tells.OWN,  # and to a venue about the accounts that have authorised it
         "row": Tells.OWN,
         "proofs": Tells.OWN,
         "rows": Tells.OWN,
         "index": Tells.PUBLIC,  # where it listens; it asks ``Reader`` itself
         "head": Tells.PUBLIC,
-        "forks": Tells.PUBLIC,  # the identifiers of what fell out go to those who may read everything
+        "forks": Tells.PUBLIC,  # the identifiers of dropped items go to readers with full access
         "supply": Tells.PUBLIC,
         "storage": Tells.PUBLIC,
         "turns": Tells.PUBLIC,
@@ -327,12 +336,12 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "several": Tells.OWN,  # as each of its queries
     }
 )
-"""Kind of a query -> to whom it is answered."""
+"""The audience of each kind of query."""
 
 
 @dataclass(frozen=True, slots=True)
 class Keyed:
-    """A table whose keys name accounts, of 32 bytes, at these places; ``of_asset``: behind an asset's 16 bytes."""
+    """Describes a table whose keys have 32-byte accounts at these offsets; with ``of_asset``, after a 16-byte asset."""
 
     accounts: tuple[int, ...]
     of_asset: bool = False
@@ -406,4 +415,4 @@ TABLES: Final[Mapping[int, Tells | Keyed]] = MappingProxyType(
         Table.SHARED: Tells.ALL,
     }
 )
-"""Table -> to whom its rows are told. What stands under ALL is read through views, line by line."""
+"""The audience of each table's rows. A table marked ALL is read through views, which filter each line."""

@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.books import Readable
 
 
 class Redacted:
-    """``shows``: for each redacted table, whether the row of a key is shown. Other tables are whole."""
+    """A state with some rows hidden. ``shows`` has a predicate on keys for each redacted table; others are whole."""
 
     def __init__(self, state: Readable, shows: Mapping[int, Callable[[bytes], bool]]) -> None:
         self._state, self._shows = state, shows

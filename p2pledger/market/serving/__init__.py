@@ -1,1 +1,1 @@
-"""What a node asks the market about its clients: who may connect, what each may read, and the answers."""
+"""The market's interface for a node's clients: who may connect, what each may read, and the answers to queries."""

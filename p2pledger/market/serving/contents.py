@@ -16,7 +16,11 @@ from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, 
 
 
 def concerns(reader: Reader, data: bytes) -> bool:
-    """Whether one has signed a transaction, needs its secret, or may read an operation, all fees and the entry."""
+    """Return whether the reader may see a transaction.
+
+    It may if it has signed it, may read its fee payer, or needs its secret; or if it may read one of its operations,
+    all its fees and its channel entry.
+    """
     if reader.reads_all:
         return True
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
@@ -52,7 +56,7 @@ def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
 
 
 def named_together(form: Form, record: Any) -> Iterator[tuple[list[bytes], list[bytes]]]:
-    """Accounts and assets that stand side by side in a record; then those in each record within it, such as a leg."""
+    """Yield the accounts and assets that a record names together, then those of each nested record, such as a leg."""
     named = [(item, getattr(record, item.name)) for item in form]
     yield (
         [value for item, value in named if isinstance(item, Account) and value],

@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.names import account_named
 
 _MOST_SEARCHED: Final = 1_024
-"""Members of the genesis whose present keys are looked at for a session that does not bear its member's name."""
+"""The limit on genesis members whose current keys are searched for a session that is not named after its member."""
 
 
 class Members:
@@ -31,7 +31,7 @@ class Members:
         self._serves_parties = serves_parties
         self._founders = {member.name: member.account for member in genesis.members}
         self._first_keys: dict[bytes, list[bytes]] = {}
-        """Key -> the members to whom the genesis gives it."""
+        """The members to which the genesis gives each key."""
         for member in genesis.members:
             for key, _ in member.policy.keys:
                 self._first_keys.setdefault(key, []).append(self._founders[member.name])
@@ -53,7 +53,7 @@ class Members:
         return refusal
 
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
-        """The members for whom this key opens a session, the likeliest first."""
+        """Yield the members for which this key opens a session, the likeliest first."""
         if key in self._producers:
             yield account_named(self._producers[key])
         first = self._first_keys.get(key, [])

@@ -37,7 +37,7 @@ _ROW_US: Final = 15
 _SMALL_QUERY_US: Final = 50
 _VIEW_US: Final = 500
 _PROGRAM_US: Final = 30_000
-"""About the time of a transaction's gas in the slowest program."""
+"""The approximate time in microseconds in which the slowest program uses up a transaction's gas."""
 _READ_BY_VIEWS: Final = (
     Table.ASSETS,
     Table.DUE,
@@ -53,12 +53,13 @@ _READ_BY_VIEWS: Final = (
     Table.CROSSINGS,
     Table.SHARED,
 )
-"""Tables that some view reads from end to end: about a microsecond a row, so that a great one keeps no node from its
-work."""
+"""The tables that some view scans in full. They count at about a microsecond a row in a query's cost, so that a large
+one does not keep a node from its work.
+"""
 
 
 class State(Protocol):
-    """What some questions are about: the newest final state, as a node has it, or an earlier one."""
+    """The state that a query reads: a node's newest final state, or an earlier one."""
 
     @property
     def final_height(self) -> int: ...
@@ -103,7 +104,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
 
 
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
-    """The answer to a query of ``OF_ANY_STATE`` about a state with this root."""
+    """Answer a query of ``OF_ANY_STATE`` about a state with this root."""
     if query.kind == "supply":
         return answered(query, lambda: _supply(state.final_height, state.final_version, root))
     return answered(query, lambda: _about(state, query, reader))
@@ -168,7 +169,7 @@ def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
 
 
 def _after(fields: Fields, width: int) -> bytes | None:
-    """The key behind which a page begins: of this width, or empty for the first one."""
+    """Read a page's cursor: a key of this width, or empty for the first page."""
     after = fields.binary("after", most=width)
     if after and len(after) != width:
         raise NoAnswer("bad_arguments", f"after has {len(after)} bytes, not {width} or none")
@@ -186,7 +187,7 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
 
 
 def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:
-    """Only small queries may share a request, so that it costs no more than one view can."""
+    """Prepare a batch of queries. Only small ones may share a request, so that it costs no more than one view can."""
     if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
         raise NoAnswer("bad_arguments", f"several takes {answers.MAX_SEVERAL} queries of {_MAX_SEVERAL_BYTES} bytes")
     height, cost_us = state.final_height, 0
@@ -219,7 +220,7 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
 
 
 def _runs_programs(query: Query, final: FinalState) -> bool:
-    """Whether the answer may run code that a client has chosen."""
+    """Return whether the answer may run code that a client has chosen."""
     first = query.arguments[0] if query.arguments else None
     if query.kind == "view":
         return first in trials.VIEWS
@@ -236,7 +237,7 @@ def _runs_programs(query: Query, final: FinalState) -> bool:
 
 
 def _simulation(final: FinalState, fields: Fields, reader: Reader) -> Callable[[], answers.SimulationAnswer]:
-    """As executed next: on the newest final state, at the next height, at the earliest block time.
+    """Prepare a transaction's simulation on the newest final state, at the next height and the earliest block time.
 
     A restricted reader must send valid signatures, or it could learn the balances of others by trying.
     """
@@ -255,7 +256,7 @@ def _simulation(final: FinalState, fields: Fields, reader: Reader) -> Callable[[
 
 
 def _is_signed(data: bytes, final: FinalState) -> bool:
-    """Whether all signatures of a transaction hold. PeerFault where there are more than a block takes."""
+    """Return whether all signatures of a transaction are valid. Raise PeerFault if it has more than a block allows."""
     parameters = final.genesis.parameters
     signed = SignedTransaction.decode(data, limit_bytes=parameters.max_transaction_bytes)
     if len(signed.signatures) > parameters.max_signatures:
@@ -265,8 +266,8 @@ def _is_signed(data: bytes, final: FinalState) -> bool:
 
 
 def _supply(height: int, version: Readable, root: bytes) -> answers.SupplyAnswer:
-    """For each asset what was issued and redeemed, what the holdings, and the rows of what is locked or otherwise
-    encumbered, add up to; and what is wrong.
+    """Return each asset's issued and redeemed units, the sums of its holdings, locks and encumbrances, and any
+    discrepancies.
     """
     holdings = ((key, Holding.decode(row)) for key, row in ledger.rows(version, Table.HOLDINGS))
     held = _sums((key, holding.free, holding.locked) for key, holding in holdings)
