@@ -12,7 +12,9 @@ caught up. Under Simplex it therefore also counts from the parent block, by the 
     a voter accepts      max(Unix time + max_drift_ms,  parent's time + 1 + the time since it first saw the parent)
 
 With honest leaders a ledger that is ahead runs at half speed at most, until the clocks have reached it. A faulty leader
-can keep a lead, but adds only the one millisecond by which every block must follow its parent.
+can keep a lead, but adds only the one millisecond by which every block must follow its parent. For that, a
+block that arrives too early counts as seen only once it is notarised: otherwise leaders could show their blocks early
+to a different minority each time, and add up the head starts.
 
 The chain engines need one clock that never goes back (``server/clock.py``), so their offset stays 0.
 """

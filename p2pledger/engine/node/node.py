@@ -718,7 +718,9 @@ class Node:
                 case consensus.SetTimer(at_ms):
                     self._engine_timer_ms = at_ms
                 case consensus.Check(block):
-                    self._see(self.chain.add(block))
+                    entry = self.chain.add(block)
+                    if not self._proposals.is_ahead(block, self.out.now_ms):
+                        self._see(entry)
                     self._proposals.ask(block, self._family.shown_by(block.id))
                 case consensus.Build():
                     self._build, self._build_asked_ms = effect, self.out.now_ms

@@ -169,6 +169,11 @@ class Proposals:
             self._absent.clear()
         return answers
 
+    def is_ahead(self, block: Block, now_ms: int) -> bool:
+        """Return whether a block's time is too far in the future to vote for."""
+        parent = self._chain.get(block.header.parent)
+        return self._clock.is_ahead(block.header.time_ms, parent, now_ms, self._parameters.max_drift_ms)
+
     def _judge_again(self, question: _Question, now_ms: int) -> Verdict:
         """What costs as little as can be while the batch that is awaited is not there: this is asked in every step."""
         missing = question.missing
@@ -187,9 +192,9 @@ class Proposals:
             return Verdict(block, "not_admitted")
         if block.height <= self._chain.root.block.height:
             return Verdict(block, "old_height")
-        parent = self._chain.get(header.parent)
-        if self._clock.is_ahead(header.time_ms, parent, now_ms, self._parameters.max_drift_ms):
+        if self.is_ahead(block, now_ms):
             return Verdict(block, "time_ahead")
+        parent = self._chain.get(header.parent)
         if parent is None or parent.outcome is None:
             return Verdict(block, None)
         if header.time_ms <= parent.block.header.time_ms:

@@ -82,6 +82,30 @@ def test_a_leader_cannot_add_to_the_lead_of_the_ledger(network: SmallNetwork):
     assert node.clock.is_ahead(limit_ms + 1, parent, network.now_ms, DRIFT_MS)
 
 
+def test_a_block_that_was_shown_too_early_gives_its_child_no_head_start(network: SmallNetwork):
+    """Otherwise faulty leaders in a row could add such head starts up, with another voter each time."""
+    early, leader = 0, 1
+
+    def is_delayed(sender: int, receiver: int, payload: bytes) -> bool:
+        if is_late := sender == leader and receiver != early:
+            network.receive_later(100, receiver, sender, payload)
+        return is_late
+
+    network.is_dropped = is_delayed
+    set_clocks(network, DRIFT_MS + 90, leader)
+    node = network.peers[early].node
+    for at_ms in range(2_000):
+        if node.final_block.header.time_ms > network.now_ms:
+            break
+        if at_ms % 50 == 0:
+            network.submit(early, network.transfer())
+        network.run(1)
+    parent = node.chain.root
+    refused = {number for number, log in network.logs if ("reason", "time_ahead") in log.fields}
+    assert (refused, parent.block.header.proposer) == ({early}, NODE_KEYS[leader].public_key)
+    assert node.clock.is_ahead(network.now_ms + DRIFT_MS + 2, parent, network.now_ms, DRIFT_MS)
+
+
 def test_a_validator_whose_clock_is_behind_still_votes(network: SmallNetwork):
     network.crash(3)
     set_clocks(network, -DAY_MS, 1)
