@@ -151,6 +151,8 @@ class Surroundings(Protocol):
 
     def close(self, connection: Connection) -> None: ...
 
+    def lacks_seat(self, name: str, code: str) -> bool: ...
+
 
 @dataclass(slots=True, eq=False)
 class Machine:

@@ -719,7 +719,7 @@ def replay(evidence: Evidence) -> History:
                 transactions.append((body, signatures))
         changed = changes.get(height)
         outcomes = iter_unpack(">HH", changed.codes if changed else b"")
-        receipts = [(name, *outcome) for name, outcome in zip(names, outcomes, strict=False)]
+        receipts = [(name, code, at) for name, (code, at) in zip(names, outcomes, strict=False)]
         if evidence.is_modelled:
             given = {at: receipt[1:] for at, receipt in enumerate(receipts) if receipt[0] in evidence.business}
             receipts = books.execute_block(header, transactions, given)
