@@ -52,7 +52,7 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
     with chain.transaction():
         set_anchor(chain, anchor_height)
         height = number_in(chain, "base")
-        end, size_bytes = min(below_height, height + _SLICE_BLOCKS), 0
+        end, size_bytes, has_damage = min(below_height, height + _SLICE_BLOCKS), 0, False
         while (block := _final_block(chain, height)) is None or (height < end and size_bytes < _SLICE_BYTES):
             if height >= below_height:
                 raise damage(CHAIN_FILE, BLOCKS.name, f"block {height} is damaged", "it is to be the oldest one")
@@ -62,8 +62,12 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
                     chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
                     chain.delete(BATCHES, [digest])
             chain.run(f"DELETE FROM blocks {_AT_HEIGHT}", (height,))
-            height += 1
+            height, has_damage = height + 1, has_damage or block is None
         header = block.header
+        if has_damage:  # Only a scan finds a block whose entry among the final ones is lost.
+            chain.run(
+                "DELETE FROM blocks WHERE height < ? AND id NOT IN (SELECT id FROM open_blocks)", (to_u64(height),)
+            )
         chain.run("DELETE FROM finals WHERE height < ?", (header.height,))
         chain.run("DELETE FROM receipts WHERE height < ?", (header.height,))
         for kind in VoteKind:

@@ -210,4 +210,10 @@ def _make_consistent(chain: Connection) -> bool:
         elif block.height >= first and not chain.row("SELECT 1 FROM finals WHERE height = ?", (block.height,)):
             continue  # Its entry among the final blocks is lost, and gets repaired.
         chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(block_id)])
+    # A damaged index may have kept a batch open that is final. The node would wait for ever to have it ordered.
+    open_batches = {digest for [digest] in chain.rows("SELECT digest FROM open_batches")}
+    open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
+    for rows in chain.walk(BLOCKS, _WINDOW_ROWS) if open_batches else ():
+        for block in (block_of(row[1:]) for row in rows if row[1] not in open_blocks):
+            chain.delete(OPEN_BATCHES, [digest for digest in block.digests if digest in open_batches])
     return True
