@@ -140,6 +140,7 @@ class StoreContents:
     certificates: tuple[bytes, ...]
     votes: tuple[bytes, ...]
     snapshots: dict[int, bool]
+    anchor_height: int
     joined_height: int
     """The snapshot from which it began, or 0."""
     floor_view: int

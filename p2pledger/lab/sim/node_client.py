@@ -1,20 +1,24 @@
-"""The client through which a simulated node asks another one, as it does for state sync.
+"""The client through which a simulated node asks another one, as it does for state sync and repair.
 
 It is the product's ``NodeQueries`` over a simulated link. A host is the name of a machine.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
 from typing import Any, cast
 
+from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.rpc.queries import NodeQueries
+from p2pledger.engine.server.startup_repair import stored_answer
+from p2pledger.engine.storage.store import Store
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.world import World
 from p2pledger.primitives.chain.genesis import Genesis
@@ -84,17 +88,58 @@ class _Client(NodeQueries):
         return self._answers.pop(request)
 
 
+class _ClientOfStart(_Client):
+    """Asks a node that repairs its store before it starts. Such a node has no peer, and so no simulated sessions."""
+
+    def __init__(self, world: World, name: str, answer: Callable[[Query], Answer | None]) -> None:
+        super().__init__(world, name)
+        self._answer_now = answer
+
+    async def open(self, identity: Identity, host: str) -> None:
+        self._node = self._world.machines[host].identity
+
+    async def _read(self, kind: str, arguments: tuple[Value, ...]) -> Answer:
+        weather, pair = self._world.weather, (self.name, self.node.name)
+        await runtime.sleep(2 * weather.latency(*pair) / 1e6)
+        if weather.is_apart(*pair) or (answer := self._answer_now(Query(1, kind, arguments))) is None:
+            raise ConnectionLost(f"the session with node {self.node.name} ended")
+        return answer
+
+
 @dataclass(frozen=True, slots=True)
 class Connector:
-    """Stands in for the class ``NodeQueries``."""
+    """Stands in for the class ``NodeQueries``, and for the sockets of ``startup_repair``."""
 
     world: World
+    _starting: dict[str, tuple[Store, Callable[[bytes], bool]]] = field(default_factory=dict)
+
+    async def serve_stored(
+        self,
+        config: ServerConfig,
+        genesis: Genesis,
+        keypair: Keypair,
+        store: Store,
+        is_trusted: Callable[[bytes], bool],
+        listening: Callable[[int], None],
+    ) -> None:
+        self._starting[config.name] = store, is_trusted
+        try:
+            await runtime.Event().wait()
+        finally:
+            del self._starting[config.name]
+
+    def _stored_answer(self, host: str, key: bytes, query: Query) -> Answer | None:
+        found = self._starting.get(host)
+        return stored_answer(found[0], query) if found is not None and found[1](key) else None
 
     @asynccontextmanager
     async def connect(
         self, host: str, port: int, genesis: Genesis, keypair: Keypair, *, name: str, node_key: bytes | None = None
     ) -> AsyncIterator[NodeQueries]:
-        client = _Client(self.world, name)
+        if host in self._starting:
+            client: _Client = _ClientOfStart(self.world, name, partial(self._stored_answer, host, keypair.public_key))
+        else:
+            client = _Client(self.world, name)
         try:
             await client.open(Identity(keypair.public_key, CLIENT, name), host)
             yield client

@@ -5,6 +5,7 @@ Damage stays within the promise: of each block, some honest archive keeps a good
 
 from __future__ import annotations
 
+import os
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -12,13 +13,14 @@ from dataclasses import fields
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
 from typing import Final
 
 import msgpack
 
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server import scrubbing
+from p2pledger.engine.server import scrubbing, startup_repair
 from p2pledger.engine.storage import database, pruning, record_log
 from p2pledger.engine.storage.store import verify_directory
 from p2pledger.lab.sim import runtime
@@ -27,9 +29,9 @@ from p2pledger.lab.sim.machine import Machine
 from p2pledger.lab.sim.node_client import Connector
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import Fault, Scenario
-from p2pledger.lab.sim.storage_faults import CUT_PATHS
+from p2pledger.lab.sim.storage_faults import CUT_PATHS, LOSES_CHAIN
 from p2pledger.lab.sim.stored_machine import StoredMachine
-from p2pledger.lab.sim.stored_rows import damage_row, read_store
+from p2pledger.lab.sim.stored_rows import damage_pages, damage_row, read_store
 from p2pledger.lab.sim.system_calls import intercepted
 from p2pledger.lab.sim.volume import Volume
 from p2pledger.lab.sim.world import World
@@ -44,6 +46,8 @@ _SETTINGS: Final = (
 """Each run draws one value of each. Small ones wrap the ring, fill it and checkpoint within seconds."""
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
+_LOOK_S: Final = 30.0
+"""How often a scrubber looks for the reports of other processes. There are none, and idle hours must be cheap."""
 _START_US: Final = 5_000_000
 
 
@@ -55,7 +59,7 @@ class RealStorage:
         self._healed_us = scenario.healed_us
         self._folder = TemporaryDirectory(prefix="p2pledger-sim-")
         honest = [machine for machine in world.machines.values() if machine.is_honest]
-        at_risk = {*scenario.faulty, *(fault.places[0] for fault in scenario.faults if fault.kind == "new chain")}
+        at_risk = {*scenario.faulty, *(fault.places[0] for fault in scenario.faults if fault.kind in LOSES_CHAIN)}
         safe = [machine.name for machine in honest if machine.name not in at_risk]
         self._archives = self._chance.sample(safe, min(len(safe), self._chance.choice((1, 2, 2, 3))))
         self._damaged: defaultdict[int, set[str]] = defaultdict(set)
@@ -87,13 +91,18 @@ class RealStorage:
         with ExitStack() as stack:
             stack.enter_context(self._folder)
             stack.enter_context(intercepted([machine.volume for machine in machines]))
-            stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, Connector(self._world))))
+            connector = Connector(self._world)
+            stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, connector)))
+            stack.enter_context(runtime.replaced(startup_repair, "serve_stored", connector.serve_stored))
+            seeded = SimpleNamespace(**vars(os) | {"urandom": self._chance.randbytes})  # The id of a record log.
+            stack.enter_context(runtime.replaced(record_log, "os", seeded))
             for module, name, values in _SETTINGS:
                 stack.enter_context(runtime.replaced(module, name, self._chance.choice(values)))
             # A scrub pass that ends before the faults do is followed by one after them.
             early_passes = stack.enter_context(ExitStack())
             early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))
             self._world.at(self._healed_us + _START_US, early_passes.close)
+            stack.enter_context(runtime.replaced(scrubbing, "_LOOK_S", _LOOK_S))
             for machine in machines:
                 stack.callback(machine.volume.close)
                 stack.callback(machine.stop)
@@ -124,9 +133,9 @@ class RealStorage:
             case "lying disk":
                 volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
                 del world.evidence.honest[machine.keypair.public_key]
-            case "damaged row" | "damaged snapshot" | "damaged vote":
+            case "damaged row" | "damaged snapshot" | "damaged page" | "damaged vote":
                 what = fault.kind.removeprefix("damaged ")
-                has_struck = has_struck and self._damage(machine, what)
+                has_struck = has_struck and "page" not in machine.damaged and self._damage(machine, what)
                 if has_struck:
                     machine.damaged.add(what)
                     if fault.amount or what == "vote":
@@ -146,6 +155,12 @@ class RealStorage:
 
     def _damage(self, machine: StoredMachine, what: str) -> bool:
         chance, volume = self._chance, machine.volume
+        if what == "page":
+            held = range(1, machine.disk.final_height + 1)
+            if not all(self._has_other_copy(height, machine.name) for height in held):
+                return False
+            damage_pages(volume, chance)
+            return True
         stored = read_store(volume)
         if what == "vote":
             return bool(stored.votes) and damage_row(
@@ -158,6 +173,7 @@ class RealStorage:
             volume.flip(path, chance.randrange(path.stat().st_size), chance.randrange(8))
             return True
         heights = [height for height in stored.finals if self._has_other_copy(height, machine.name)]
+        heights = [height for height in heights if machine.name not in self._damaged[height]]
         results = []
         for height in chance.sample(heights, min(len(heights), 1 + chance.randrange(3))):
             self._damaged[height].add(machine.name)
@@ -170,7 +186,7 @@ class RealStorage:
     def _has_other_copy(self, height: int, name: str) -> bool:
         damaged = self._damaged[height]
         others = (self._machines[other] for other in self._archives if other != name and other not in damaged)
-        return name not in damaged and any(other.disk.final_height >= height for other in others)
+        return any(other.disk.final_height >= height for other in others)
 
     # The end
 
@@ -180,12 +196,19 @@ class RealStorage:
         machines = [machine for machine in self._machines.values() if machine.is_honest and not machine.has_halted]
         for machine in machines:
             machine.volume.disarm()
+            if "page" in machine.damaged:  # Only a start checks the pages that no read meets.
+                machine.stop()
+                machine.start()
         advance_to(world.now_us + _SCRUB_US)
         for machine in machines:
             machine.stop()
             findings = tuple(map(str, verify_directory(machine.config.directory, name="simulator")))
             audit = StoreAudit(machine.name, read_store(machine.volume), machine.config.keep_blocks, findings)
             world.evidence.audits.append(audit)
+            for data in () if findings else audit.found.certificates:  # Repairs may have fetched other ones.
+                world.evidence.certificates.setdefault(data, machine.name)
         for machine in machines:
             machine.start()
         advance_to(world.now_us + _START_US)
+        stuck = (machine for machine in machines if machine.is_running and not machine.is_up)
+        world.evidence.breaches += [("storage", machine.name, "it does not start from its files") for machine in stuck]

@@ -12,6 +12,7 @@ one thread runs at a time. Its work takes no simulated time, after a random dela
 from __future__ import annotations
 
 import math
+import operator
 import queue
 import random
 import sys
@@ -298,7 +299,7 @@ _TRIO: Final = SimpleNamespace(
     sleep=sleep,
     sleep_until=sleep_until,
     to_thread=SimpleNamespace(run_sync=run_in_thread),
-    from_thread=SimpleNamespace(run=_run_in_task, check_cancelled=check_cancelled),
+    from_thread=SimpleNamespace(run=_run_in_task, run_sync=operator.call, check_cancelled=check_cancelled),
     lowlevel=SimpleNamespace(checkpoint=partial(sleep, 0)),
 )
 _TIME: Final = SimpleNamespace(

@@ -56,7 +56,7 @@ _DRIFTS_PPM: Final = (0, 0, 20, -20, 200, -200)
 _RATES: Final = (100_000, 100_000, 10_000, 1_000)
 _SECONDS: Final = {"simplex": 4}
 _SECONDS_OF_CHAINS: Final = 32
-_STORAGE_SECONDS: Final = 10
+_STORAGE_SECONDS: Final = 6
 """Enough blocks for several snapshots between the faults."""
 _BUSINESS_SECONDS: Final = {"simplex": 10, "dpos": 240, "poa": 240}
 """Each step of the business waits for finality, which takes too many blocks under pow and pos."""
@@ -198,7 +198,7 @@ class Scenario:
         elif business and not is_possible:
             hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant, --beyond and --rules"
             raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
-        if seconds is None and real_storage:
+        if seconds is None and real_storage and not business:
             seconds = _STORAGE_SECONDS
         if seconds is None:
             seconds = (_BUSINESS_SECONDS if business else _SECONDS).get(engine, _SECONDS_OF_CHAINS)

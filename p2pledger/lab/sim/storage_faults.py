@@ -1,14 +1,17 @@
 """The further faults of a scenario on real storage, and the names under which a run counts what it has reached.
 
-power cut      at one of the next syncs of ``CUT_PATHS[amount]``
-restart        a clean stop
-full disk      no file can grow
-damaged row    a bit flips in a final block, or in its batch, receipts or certificate. Amount 1: then a crash
-damaged snapshot   the same in a snapshot
-new chain      the operator moves ``chain.db`` away and keeps the votes
-damaged vote   a bit flips in ``votes.db``, and the node crashes
-lying disk     syncs are ignored until the power fails. The node counts as Byzantine
-clock jump     the clock is wrong by ``amount`` ms. Several machines have it one after another
+    power cut          at one of the next syncs of ``CUT_PATHS[amount]``
+    restart            a clean stop
+    full disk          no file can grow
+    damaged row        a bit flips in up to three final blocks, or in their batches, receipts or certificates
+    damaged snapshot   a bit flips in a snapshot
+    damaged page       bits flip anywhere in ``chain.db``, also in its structure
+    damaged vote       a bit flips in ``votes.db``
+    new chain          the operator moves ``chain.db`` away and keeps the votes
+    lying disk         syncs are ignored until the power fails. The node counts as Byzantine
+    clock jump         the clock is wrong by ``amount`` ms. Several machines have it one after another
+
+A crash follows the damage of a vote, and other damage if ``amount`` is 1.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 CUT_PATHS: Final = ("", "votes.db-records", "chain.db", "votes.db-wal", "snapshots", "snapshots")
+LOSES_CHAIN: Final = ("new chain", "damaged page")
 LOSES_VOTES: Final = ("damaged vote", "lying disk")
 STORAGE_FAULTS: Final = (
     "power cut",
@@ -25,14 +29,15 @@ STORAGE_FAULTS: Final = (
     "full disk",
     "damaged row",
     "damaged snapshot",
-    "new chain",
+    *LOSES_CHAIN,
     *LOSES_VOTES,
 )
-_KINDS: Final = ("power cut", "power cut", "power cut", "restart", "full disk", "new chain", "lying disk", "clock jump")
+_KINDS: Final = (*STORAGE_FAULTS, "power cut", "power cut", "damaged row", "damaged row", "clock jump")
 _LENGTHS_US: Final = (100_000, 500_000, 2_000_000)
 _JUMPS_MS: Final = (5_000, 3_600_000, 86_400_000, -5_000, -86_400_000)
 
 USUAL: Final = (
+    "recovery: scrubbed",
     "recovery: record log replayed",
     "recovery: start from snapshot",
     "recovery: snapshot",
@@ -41,7 +46,7 @@ USUAL: Final = (
 """Ten seeds on real storage reach these."""
 EXPECTED: Final = (
     *USUAL,
-    *(f"fault: {kind}" for kind in (*STORAGE_FAULTS, "clock jump") if kind != "damaged row"),
+    *(f"fault: {kind}" for kind in (*STORAGE_FAULTS, "clock jump")),
     *(f"fault: {fate}" for fate in ("killed process", "lost write", "torn write")),
     *(f"fault: power cut in {path}" for path in ("votes.db-records", "chain.db-wal", "votes.db-wal", "snapshots")),
     "fault: power cut at start",
@@ -50,6 +55,8 @@ EXPECTED: Final = (
     "recovery: snapshot_failed",
     "recovery: snapshot_damaged",
     "recovery: state_synced",
+    *(f"recovery: repaired {kind}" for kind in ("block", "snapshot", "start")),
+    "recovery: chain.db rebuilt",
     "recovery: observer without votes",
 )
 """A few hundred seeds reach these. A recovery with the name of an event is counted when a node logs it."""
@@ -68,11 +75,11 @@ def draw_storage_faults(
             if not spare:
                 continue
             spare -= 1
-        elif kind in ("new chain", "clock jump"):
+        elif kind in (*LOSES_CHAIN, "clock jump"):
             # A block that is not final may have only two honest copies. One clock alone must not be a quorum.
             if kind in once or len(honest) < 3:
                 continue
-            once.add(kind)
+            once.update(LOSES_CHAIN if kind in LOSES_CHAIN else [kind])
         if kind == "power cut":
             amount = chance.randrange(len(CUT_PATHS))
         if kind == "clock jump":

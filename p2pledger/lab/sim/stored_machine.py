@@ -13,7 +13,7 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
@@ -40,12 +40,23 @@ from p2pledger.lab.sim.volume import Volume
 from p2pledger.primitives.chain.records import FinalRecord, ForgetRecord, ReceiptsRecord, Record, VoteRecord
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 
+_FOUNDING_US: Final = 1_000
 _TRANSFER_US: Final = 200_000
 _RESTART_US: Final = 300_000
 _CAUGHT_UP_US: Final = 1_000_000
 _SYNCS_OF_A_START: Final = 12
-_BUGS: Final = ("pruning_refused", "state_sync_peer_lied", "snapshot_foreign", "scrub_failed", "later_vote_known")
-"""Events that a node logs only after damage."""
+_NOTES: Final = (("was interrupted", "interrupted write rolled back"), ("is rebuilt from", "chain.db rebuilt"))
+_ONLY_AFTER_DAMAGE: Final = (
+    "later_vote_known",
+    "pruning_refused",
+    "repair_peer_lied",
+    "repair_started",
+    "repaired",
+    "snapshot_damaged",
+    "snapshot_foreign",
+    "state_sync_peer_lied",
+    "store_damaged",
+)
 
 
 class Acknowledged(Disk):
@@ -55,6 +66,7 @@ class Acknowledged(Disk):
         """``blocks`` has those of all nodes, by id."""
         super().__init__()
         self._commit, self._all_blocks = commit, blocks
+        self._excused = 0
 
     def block(self, block_id: bytes) -> bytes | None:
         return self._all_blocks.get(block_id)
@@ -74,9 +86,14 @@ class Acknowledged(Disk):
     def forget_chain(self) -> None:
         self._clear_chain()
 
+    def excuse_chain(self, height: int) -> None:
+        """Damaged pages may have lost any row. The store goes on from this height, and must fill its holes later."""
+        del self._finals[height:]
+        self._open_blocks, self._open_batches, self._excused = {}, {}, height
+
     def restart(self, name: str, found: StoreContents, *, may_vote: bool) -> Restart:
         """Return what was promised beside what a start has found, and go on from the latter."""
-        finals = {height: block for height, block in enumerate(self._finals, 1) if block}
+        finals = {height: block for height, block in enumerate(self._finals, 1) if block and height > self._excused}
         votes = tuple(vote.data for vote in self._votes.values())
         restart = Restart(name, finals, tuple(self._open_blocks), tuple(self._open_batches), votes, found, may_vote)
         for height in range(len(self._finals) + 1, max(found.finals, default=0) + 1):
@@ -112,9 +129,12 @@ class StoredMachine(Machine):
     disk: Acknowledged = field(init=False)
     node: OpenNode | None = None
     damaged: set[str] = field(default_factory=set)
-    """What has been damaged here: ``row``, ``snapshot`` or ``vote``."""
+    """What has been damaged here: ``row``, ``snapshot``, ``page`` or ``vote``."""
     _process: runtime.Process | None = None
+    _error: P2PLedgerError | None = None
+    """Why the process is ending, unless it is told to."""
     _is_transfer_due: bool = False
+    _rebuilds: int = 0
 
     def __post_init__(self) -> None:
         Machine.__post_init__(self)
@@ -140,7 +160,7 @@ class StoredMachine(Machine):
             return
         self.incarnation += 1
         self._process = runtime.Process(self.world, self._storage_chance, self._fail)
-        self._process.after_step = self._notice_power_cut
+        self._process.after_step = self._after_step
         self._process.start(self._serve())
 
     def start_into_power_cut(self) -> None:
@@ -153,14 +173,18 @@ class StoredMachine(Machine):
         has_crashed = (directory / "votes.db-records").exists()
         journal = Journal(directory.with_suffix(".log"), level="critical")
         journal.listeners.append(self._heard)
+        # Founders have nobody to sync from, and would wait for each other.
+        config = self.config if self.world.now_us > _FOUNDING_US else replace(self.config, from_snapshot=False)
         clock = Clock(lambda: self.now_ms / 1_000)
         try:
-            async with opened_node(self.config, journal, clock, or_default(None), None) as node:
-                with suppress(runtime.Cancelled):  # A stop in good order. After a crash it leaves no trace.
+            async with opened_node(config, journal, clock, or_default(None), None) as node:
+                with suppress(runtime.Cancelled):  # After a crash, what follows leaves no trace.
                     async with runtime.open_nursery() as nursery:
                         self._nursery = cast(Any, nursery)
                         self.world.after(0, partial(self._go_up, node, self.incarnation, has_crashed=has_crashed))
                         await runtime.Event().wait()
+                if self._error is not None:
+                    raise self._error
         finally:
             journal.close()
 
@@ -168,6 +192,8 @@ class StoredMachine(Machine):
         if self.incarnation != incarnation or not self.is_running:
             return
         found, store = read_store(self.volume), node.store
+        if "page" in self.damaged:
+            self.disk.excuse_chain(max(found.finals, default=0))
         restart = self.disk.restart(self.name, found, may_vote=store.knows_votes)
         if self.is_honest:
             self.world.evidence.restarts.append(restart)
@@ -195,10 +221,13 @@ class StoredMachine(Machine):
             if node.store.is_below_pruned_votes():
                 self._later(_CAUGHT_UP_US, look)
             else:
-                self.stop()
-                self.world.after(_RESTART_US, self.start)
+                self._restart(node)
 
         self._later(_CAUGHT_UP_US, look)
+
+    def _restart(self, node: OpenNode) -> None:
+        self.stop()
+        self.world.after(_RESTART_US, self.start)
 
     def _later(self, delay_us: int, action: Callable[[OpenNode], None]) -> None:
         """Act unless the process has ended by then."""
@@ -260,7 +289,9 @@ class StoredMachine(Machine):
             return
         sentence = self._anonymous(f"{error.code}: {error}")
         self.world.trace.record(self.world.now_us, self.name, "stopped", 0, sentence.encode())
+        self._error = error
         self._end_process()
+        self._error = None
         if remedy := self._apply_remedy(error):
             self._reach(f"recovery: {remedy}")
             self.world.after(_RESTART_US, self.start)
@@ -276,9 +307,9 @@ class StoredMachine(Machine):
             return "stop on full disk"
         if error.code == "blocks_pruned":  # The archive was out of reach.
             return "stop without blocks"
-        if isinstance(error, DamagedStore) and "vote" in self.damaged and "votes.db" in error.where:
-            self._remove("votes.db*")
-            return "votes moved away"
+        if isinstance(error, DamagedStore | StorageFailed) and "page" in self.damaged and self._rebuilds < 2:
+            self._rebuilds += 1
+            return "stop on damaged pages"
         return ""
 
     def _remove(self, *patterns: str) -> None:
@@ -295,7 +326,7 @@ class StoredMachine(Machine):
 
     def wipe(self) -> None:
         self.remove_chain()
-        self._remove("votes.db*", "snapshots", "scrub.json", NEVER_VOTED_FILE)
+        self._remove("votes.db*", "snapshots", "scrub.json", "rebuil*", NEVER_VOTED_FILE)
         self.disk.wipe()
 
     # The driver's part
@@ -322,15 +353,21 @@ class StoredMachine(Machine):
         fields = tuple((name, self._anonymous(value)) for name, value in fields)
         Machine._obey(self, Log(level, event, fields))
         sentence = str(dict(fields).get("sentence"))
-        if event == "store_note":
-            event = "interrupted write rolled back" if "was interrupted" in sentence else ""
-        if f"recovery: {event}" in EXPECTED:
-            self._reach(f"recovery: {event}")
-        if event in _BUGS and self.is_honest and not self.damaged:
+        kind = dict(fields).get("kind")
+        for path in (event, f"{event} {kind}", *(path for words, path in _NOTES if words in sentence)):
+            if f"recovery: {path}" in EXPECTED:
+                self._reach(f"recovery: {path}")
+        if (event, kind) == ("store_damaged", "file"):
+            self._later(_RESTART_US, self._restart)
+        if event in _ONLY_AFTER_DAMAGE and self.is_honest and not self.damaged:
             self.world.evidence.breaches.append(("storage", self.name, f"{event}: {sentence}"))
 
     def _apply(self, peer: PeerLike, call: Callable[[], list[Effect]], *, in_turn: bool) -> None:
         Machine._apply(self, peer, call, in_turn=in_turn)
+        self._after_step()
+
+    def _after_step(self) -> None:
+        self._notice_power_cut()
         if self.node is not None:
             self.node.start_due_snapshot(self._nursery)
 

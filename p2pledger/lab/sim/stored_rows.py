@@ -13,6 +13,8 @@ from p2pledger.lab.sim.evidence import StoreContents
 from p2pledger.lab.sim.volume import Volume
 
 _PAGE_BYTES: Final = 4_096
+_FILE_HEADER_BYTES: Final = 100
+"""A file with another header counts as that of another program, and is refused."""
 _LINK_BYTES: Final = 4
 """An overflow page begins with the number of the next one."""
 
@@ -20,6 +22,13 @@ _LINK_BYTES: Final = 4
 def _rows(path: Path, sql: str, *values: object) -> list[Any]:
     with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True)) as file:
         return file.execute(sql, values).fetchall()
+
+
+def _checkpoint(volume: Volume, path: Path) -> None:
+    """Empty the write-ahead log, whose copies of the pages would hide the damage."""
+    with volume.shielded():
+        _rows(path, "PRAGMA wal_checkpoint(TRUNCATE)")
+        volume.sync(path.with_name(f"{path.name}-wal"))
 
 
 def _number(column: bytes) -> int:
@@ -34,6 +43,7 @@ def read_store(volume: Volume) -> StoreContents:
         closing(sqlite3.connect(directory / "chain.db")) as chain,
         closing(sqlite3.connect(directory / "votes.db")) as votes,
     ):
+        chain.text_factory = lambda data: data.decode(errors="replace")  # Damage can turn a blob into text.
         meta = dict(chain.execute("SELECT name, value FROM meta")) | dict(votes.execute("SELECT name, value FROM meta"))
         snapshots = {int(path.stem): path.read_bytes() for path in sorted(directory.glob("snapshots/*.snapshot"))}
         return StoreContents(
@@ -44,17 +54,27 @@ def read_store(volume: Volume) -> StoreContents:
             certificates=tuple(data for [data] in chain.execute("SELECT data FROM certificates")),
             votes=tuple(data for [data] in votes.execute("SELECT data FROM votes")),
             snapshots={height: sha256(data[:-32]).digest() == data[-32:] for height, data in snapshots.items()},
+            anchor_height=_number(meta.get("anchor", b"")),
             joined_height=_number(meta.get("joined", b"")),
             floor_view=_number(meta.get("floor", b"")),
         )
 
 
+def damage_pages(volume: Volume, chance: random.Random) -> None:
+    """Flip some bits of an open ``chain.db``. A page has its structure at the front, and its rows at the end."""
+    path = volume.directory / "chain.db"
+    _checkpoint(volume, path)
+    for _ in range(1 + chance.randrange(4)):
+        page = chance.randrange(path.stat().st_size // _PAGE_BYTES)
+        within = chance.choice((chance.randrange(24), _PAGE_BYTES - 1 - chance.randrange(512)))
+        volume.flip(path, max(page * _PAGE_BYTES + within, _FILE_HEADER_BYTES), chance.randrange(8))
+
+
 def damage_row(volume: Volume, file: str, table: str, column: str, key: object, chance: random.Random) -> bool:
     """Flip a bit in the last column or the checksum of a row of an open database. False if the row is not found."""
     path, share, bit = volume.directory / file, chance.random(), chance.randrange(8)
-    with volume.shielded():
-        _rows(path, "PRAGMA wal_checkpoint(TRUNCATE)")
-        found = _rows(path, f"SELECT * FROM {table} WHERE {column} = ? ORDER BY rowid DESC LIMIT 1", key)
+    _checkpoint(volume, path)
+    found = _rows(path, f"SELECT * FROM {table} WHERE {column} = ? ORDER BY rowid DESC LIMIT 1", key)
     if not found:
         return False
     (*_, value, checksum), content = found[0], path.read_bytes()

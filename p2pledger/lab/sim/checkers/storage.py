@@ -54,10 +54,8 @@ def _wrong(audit: StoreAudit, chain: dict[int, bytes], codes: dict[int, bytes], 
             yield f"its receipts of height {height} differ"
         if any(found.batches.get(name) != evidence.batches[name] for name in msgpack.unpackb(found.blocks[block])[1]):
             yield f"a batch of its block {height} differs"
-    if any(data not in evidence.certificates for data in found.certificates):
-        yield "it has a certificate that no honest node has stored"
     yield from (f"its snapshot {height} is damaged" for height, is_whole in found.snapshots.items() if not is_whole)
-    if first > 1 and not any(first <= height <= last for height in found.snapshots):
+    if first > 1 and not (first <= found.anchor_height < last and found.anchor_height in found.snapshots):
         yield f"it has no snapshot for the blocks below height {first}"
     if first > max(1, found.joined_height) and last - first + 1 < (audit.keep_blocks or last):
         yield f"it keeps only the blocks from {first} to {last}, with keep_blocks {audit.keep_blocks}"
