@@ -20,7 +20,6 @@ from typing import Any
 
 import trio
 
-from p2pledger.client.access.cards import ANY_HOST
 from p2pledger.client.access.connecting import connect
 from p2pledger.client.access.consortium import Consortium, node_directory
 from p2pledger.client.access.directory import (
@@ -36,6 +35,7 @@ from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.cluster.snapshots import finish
 from p2pledger.engine.directory.config import LOG_FILE, load_config, load_keypair
+from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
@@ -61,7 +61,7 @@ class HostedNode:
         else:
             self.genesis, self._ahead_ms = self._cluster.genesis, clocks_ahead_ms(directory)
             self.config = replace(load_config(node_directory(directory, self._cluster.validators[0])), peers=())
-        self.host, self.port = ANY_HOST.get(self.config.listen_host, self.config.listen_host), 0
+        self.host, self.port = local_host(self.config.listen_host), 0
         self.started: Future[None] = Future()
         self.ended: Future[None] = Future()
         self._stopping: Future[None] = Future()

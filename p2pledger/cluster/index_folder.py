@@ -7,6 +7,7 @@ from pathlib import Path
 
 from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.engine.directory.config import CONFIG_FILE, ServerConfig, load_config
+from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.connection import Place
 from p2pledger.primitives.errors import InvalidInput
 
@@ -34,4 +35,4 @@ def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
     port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
     if state is not None:
         port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
-    return [Place(config.listen_host, port, key)] if port else []
+    return [Place(local_host(config.listen_host), port, key)] if port else []

@@ -38,6 +38,7 @@ from p2pledger.engine.directory.config import (
     write_config,
 )
 from p2pledger.engine.network.neighbours import neighbours_of
+from p2pledger.engine.server.resources import processors
 from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -183,7 +184,7 @@ class Nodes:
         def too_many() -> bool:
             return bool(failures) and (len(failures) == len(nodes) or not self.can_be_a_quorum())
 
-        crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * len(os.sched_getaffinity(0))))
+        crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * processors()))
         within_s = within_s or self._ready_within_s * crowding
         with trio.move_on_after(within_s) as patience:
             if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):

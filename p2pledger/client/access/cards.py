@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from p2pledger.engine.directory.contacts import Contact, host_and_port
 from p2pledger.engine.directory.signed_files import bytes_of
+from p2pledger.engine.network.transport.listening import is_wildcard
 from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -87,7 +88,7 @@ class Card:
                 raise BadConfiguration(f"the {what} of {name} is no key", why=str(error)) from None
         if self.is_validator and not self.address:
             raise BadConfiguration(f"validator {name} has no address", hint="Give --address HOST:PORT")
-        if self.address and host_and_port(self.address, f"{name}: address")[0] in ANY_HOST:
+        if self.address and is_wildcard(host_and_port(self.address, f"{name}: address")[0]):
             hint = "Give the name or address by which others reach it; --listen says where it listens"
             raise BadConfiguration(f"nobody can reach {name} at {self.address}", hint=hint)
         if not self.region.isprintable() or len(self.region.encode()) > 64:

@@ -102,7 +102,7 @@ class Founding:
                 raise BadConfiguration(f"{card.name} has no role, so it is no founder", hint=hint)
             things = [f"key {key}" for key in (card.member_key, card.node_key) if key]
             things += [f"register {code}" for code in card.registers]
-            for thing in things + [f"address {card.address}"] * card.is_validator:
+            for thing in things + [f"address {card.address.replace('.:', ':')}"] * card.is_validator:
                 if thing in owners:
                     raise BadConfiguration(f"{owners[thing]} and {card.name} both have the {thing}")
                 owners[thing] = card.name

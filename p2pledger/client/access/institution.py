@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.client.access.added_nodes import cluster_nodes
-from p2pledger.client.access.cards import ANY_HOST, Card, cards_in, read_toml
+from p2pledger.client.access.cards import Card, cards_in, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import CARD_FILE, is_cluster, is_institution
 from p2pledger.client.access.keyfiles import KeyFile
@@ -38,6 +38,7 @@ from p2pledger.engine.directory.config import (
 from p2pledger.engine.directory.config import load_genesis as load_node_genesis
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
+from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.rpc.connection import Place
 from p2pledger.engine.signers.passphrases import for_new_key
 from p2pledger.engine.storage.files import sync_directory, write_durably
@@ -185,13 +186,14 @@ class Institution:
         for one in () if self.card.has_node else self.network().nodes:
             if one.key not in known.by_key or known.by_key[one.key].time_ms < one.time_ms:
                 known.by_key[one.key] = one
+            else:
+                known.by_key[one.key] = known.by_key[one.key].succeeding(one)
         return list(known.by_key.values())
 
     def place(self) -> Place:
         """Where programs on this machine reach its node."""
         config = load_config(self.folder)
-        host = ANY_HOST.get(config.listen_host, config.listen_host)
-        return Place(host, config.listen_port, bytes.fromhex(self.card.node_key))
+        return Place(local_host(config.listen_host), config.listen_port, bytes.fromhex(self.card.node_key))
 
     @contextmanager
     def stopped(self) -> Iterator[None]:

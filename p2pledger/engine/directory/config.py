@@ -1,7 +1,7 @@
 """The files in a node's directory.
 
 genesis.bin     the canonical genesis; its hash identifies the network
-node.key        the node key as JSON: {"public_key": hex, "seed": hex}; mode 0600, anything wider is refused
+node.key        the node key as JSON: {"public_key": hex, "seed": hex}; refused if open beyond the node's groups
 config.json     the node's name, listen address, peers and other settings
 never_voted     present until the first start: this key has never voted anywhere
 serve-parties   admits registered parties as clients; only in a development cluster
@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import json
 import re
-import stat
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import lru_cache
@@ -32,6 +31,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_key
+from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
@@ -159,7 +159,7 @@ class ServerConfig:
     max_sessions: int = 1_024
     """The maximum number of sessions with nodes and clients together: 16 to 1,024."""
     workers: int = 2
-    """The maximum number of threads that check batches, execute blocks and answer views: 1 to 64."""
+    """The maximum threads that check batches, execute blocks and answer views: 1 to 64, and one for each processor."""
     index_keep_days: int = 0
     """The index keeps the history of at least this many days and prunes older history; 0 keeps all."""
     max_sessions_per_address: int = 256
@@ -402,7 +402,7 @@ def load_keypair(directory: Path) -> Keypair:
     """The node key. BadConfiguration if it is missing, wrong, or open to others."""
     path = directory / KEY_FILE
     values = _load_json(path, "node key")
-    if stat.S_IMODE(path.stat().st_mode) & 0o077:
+    if access_of_others(path):
         raise BadConfiguration(
             "the node key can be read by others", where=str(path), hint=f"Restrict it with: chmod 600 {path}"
         )

@@ -27,13 +27,16 @@ __all__ = ["CONTACTS_FILE", "Contact", "Contacts", "address_text", "host_and_por
 CONTACTS_FILE: Final = "contacts.json"
 _SCHEMA: Final = "p2pledger.contacts/1"
 _LABEL: Final = r"[A-Za-z0-9_-]{1,63}"
-_ADDRESS: Final = re.compile(rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_LABEL}(?:\.{_LABEL})*)):([0-9]{{1,5}})")
+_ADDRESS: Final = re.compile(rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_LABEL}(?:\.{_LABEL})*\.?)):([0-9]{{1,5}})")
 _MOST_ADDRESS_BYTES: Final = 259
 
 
 def host_and_port(address: str, what: str = "the address", *, allow_any_port: bool = False) -> tuple[str, int]:
-    """The parts of HOST:PORT. BadConfiguration for anything else, and for port 0 unless ``allow_any_port``."""
-    found = _ADDRESS.fullmatch(address) if len(address) <= _MOST_ADDRESS_BYTES else None
+    """The parts of HOST:PORT. BadConfiguration for anything else, and for port 0 unless ``allow_any_port``.
+
+    An absolute name keeps its final dot, which stops the resolver from trying its search domains.
+    """
+    found = _ADDRESS.fullmatch(address) if len(address.replace(".:", ":", 1)) <= _MOST_ADDRESS_BYTES else None
     if found is None or not (0 if allow_any_port else 1) <= int(found[3]) < 65_536:
         hint = "For example ledger.bank.example:7400 or [::1]:7400; ports are 1 to 65535"
         raise BadConfiguration(f"{what} {address[:80]!r} is not HOST:PORT", hint=hint)
@@ -61,7 +64,9 @@ class Contact:
         return address_text(self.host, self.port)
 
     def values(self) -> tuple[Value, ...]:
-        return self.key, self.name, self.address, self.region, self.time_ms, self.signature
+        """Return what is signed and sent. It has no final dot, for which earlier releases would end the session."""
+        address = address_text(self.host.removesuffix("."), self.port)
+        return self.key, self.name, address, self.region, self.time_ms, self.signature
 
     @classmethod
     def decode(cls, values: Value) -> Contact:
@@ -77,7 +82,11 @@ class Contact:
         region, time_ms = row.text("region", most=64), row.integer("time_ms")
         if not region.isprintable():
             raise PeerFault("the region of a contact is not printable", code="malformed")
-        return cls(key, name, host, port, region, time_ms, row.binary("signature", 64))
+        return cls(key, name, host.removesuffix("."), port, region, time_ms, row.binary("signature", 64))
+
+    def succeeding(self, earlier: Contact | None) -> Contact:
+        """Return this announced contact, with a final dot if the same name was known as absolute."""
+        return replace(self, host=earlier.host) if earlier and earlier.host == f"{self.host}." else self
 
     def _message(self, network_id: bytes) -> bytes:
         return CONTACT_TAG + encode((network_id, *self.values()[:-1]))
@@ -125,7 +134,7 @@ class Contacts:
         known = self.by_key.get(contact.key)
         if (known is not None and known.time_ms >= contact.time_ms) or not contact.is_signed(network_id):
             return False
-        self.by_key[contact.key] = contact
+        self.by_key[contact.key] = contact.succeeding(known)
         return True
 
     def save(self, directory: Path) -> None:

@@ -74,9 +74,12 @@ def _is_view_original(directory: Path) -> bool:
     return bool(birth) and (directory / VIEW_FILE).read_bytes()[8:] == birth
 
 
-def _fingerprint(directory: Path) -> bytes:
-    """Format 1: a line for the node key, and one for the vote log once there is one."""
-    key, votes = (directory / KEY_FILE).stat(), directory / VOTES_FILE
+def _fingerprint(directory: Path, *, follow_symlinks: bool = False) -> bytes:
+    """Format 1: a line for the node key, and one for the vote log once there is one.
+
+    If the key is a link, the link counts: a secret store makes its target anew at each start.
+    """
+    key, votes = (directory / KEY_FILE).stat(follow_symlinks=follow_symlinks), directory / VOTES_FILE
     return (f"1 {key.st_ino} {key.st_ctime_ns}\n" + (f"{votes.stat().st_ino}\n" if votes.exists() else "")).encode()
 
 
@@ -91,10 +94,13 @@ def is_marked_original(directory: Path) -> bool:
     path = directory / ORIGINAL_FILE
     if not path.exists():
         return False
-    marked, found = path.read_bytes().split(), _fingerprint(directory).split()
-    if len(marked) > 2 and _is_view_original(directory):
-        marked[2] = found[2]  # The change time.
-    return found[: len(marked)] == marked
+    for follow_symlinks in (False, True):  # Earlier releases marked a link's target.
+        marked, found = path.read_bytes().split(), _fingerprint(directory, follow_symlinks=follow_symlinks).split()
+        if len(marked) > 2 and _is_view_original(directory):
+            marked[2] = found[2]  # The change time.
+        if found[: len(marked)] == marked:
+            return True
+    return False
 
 
 def require_newest_votes(directory: Path, view: int) -> None:

@@ -39,7 +39,6 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import time
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -51,6 +50,7 @@ import trio
 from p2pledger.engine.directory.config import ServerConfig, peers_of, write_config
 from p2pledger.engine.directory.validators_file import record_validators
 from p2pledger.engine.network.topology import Trouble
+from p2pledger.engine.network.transport.listening import listening_socket
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
 from p2pledger.primitives.errors import P2PLedgerError
@@ -265,7 +265,7 @@ class _OrderedNode:
 def _free(host: str, port: int) -> int:
     """The port, if nobody took it while the node did not listen; else 0, which takes any."""
     try:
-        socket.create_server((host, port)).close()
+        listening_socket(host, port).close()
     except OSError:
         return 0
     return port

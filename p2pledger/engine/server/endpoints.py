@@ -15,6 +15,7 @@ import h11
 import trio
 
 from p2pledger.engine.directory.contacts import host_and_port
+from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.server.monitoring import Probe
 from p2pledger.primitives.errors import InvalidInput
 
@@ -33,7 +34,7 @@ async def serving_probe(address: str, probe: Probe) -> AsyncIterator[None]:
     """
     host, port = host_and_port(address, "the metrics address")
     try:
-        listeners = await trio.open_tcp_listeners(port, host=host)
+        listeners = await open_listeners(host, port)
     except OSError as error:
         why, hint = error.strerror or str(error), "Change --metrics, or a node's setting metrics in config.json"
         raise InvalidInput(f"cannot listen on {address}", why=why, hint=hint, code="cannot_listen") from None

@@ -54,6 +54,7 @@ from p2pledger.engine.server.operator_services import Attendant
 from p2pledger.engine.server.pruning import Pruner, in_background
 from p2pledger.engine.server.readiness import Readiness
 from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.server.resources import processors
 from p2pledger.engine.server.retention import RetainingArchive
 from p2pledger.engine.server.rules_file import watch_rules_file
 from p2pledger.engine.server.running import MakePeer, PeerFace, RunningServer, Stats
@@ -250,7 +251,7 @@ class OpenNode:
             mark=(lambda mark, event: None) if tracer is None else tracer.note,
             dial=dial,
             after_steps=after_steps,
-            workers=self.config.workers,
+            workers=min(self.config.workers, processors()),
             poller=poller,
             flush=flush,
         )

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 
@@ -44,8 +45,7 @@ def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None 
             raise ValueError("public_key does not have 32 bytes")
         if "signer" not in values and "pkcs11" not in values:
             return EncryptedKey(public_key, values["encrypted"], path, passphrase)
-        found = path.stat()
-        if found.st_uid not in (0, os.geteuid()) or found.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
+        if path.stat().st_uid not in (0, os.geteuid()) or access_of_others(path) & stat.S_IWOTH:
             raise ValueError("it names a program to run, so it must be yours and closed to others (chmod 600)")
         return _external_key(values, path, public_key)
     except KeyError as error:

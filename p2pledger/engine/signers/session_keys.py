@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.primitives.keys import Delegation, Keypair
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -25,13 +26,13 @@ _MAX_BYTES: Final = 1_024
 
 
 def load(path: Path, node_key: bytes) -> tuple[Keypair, Delegation] | None:
-    """Return the session key and its delegation, unless they are missing, damaged, expired or readable by everybody."""
+    """Return the session key and its delegation, unless they are missing, damaged, expired or open to others."""
     with suppress(OSError, ValueError, KeyError, TypeError, OverflowError), path.open("rb") as file:
         values = parse_json(file.read(_MAX_BYTES))
         keypair, expires_ms = Keypair.from_seed(bytes.fromhex(values["seed"])), int(values["expires_ms"])
         network_id, signature = bytes.fromhex(values["network"]), bytes.fromhex(values["signature"])
         delegation = Delegation(network_id, keypair.public_key, expires_ms, signature)
-        if delegation.is_signed_by(node_key) and _now_ms() < expires_ms - _MARGIN_MS and not path.stat().st_mode & 0o7:
+        if delegation.is_signed_by(node_key) and _now_ms() < expires_ms - _MARGIN_MS and not access_of_others(path):
             return keypair, delegation
     return None
 

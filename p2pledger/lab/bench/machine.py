@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import __version__, core
+from p2pledger.engine.server.resources import memory, processors
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.primitives.errors import InvalidInput
 
@@ -45,8 +46,8 @@ def describe_machine(folder: Path) -> Machine:
     fsyncs = fsync_histogram(folder)
     return Machine(
         cpu=cpu_model(),
-        cores=len(os.sched_getaffinity(0)),
-        memory_mib=_memory_bytes() // 2**20,
+        cores=processors(),
+        memory_mib=memory().limit_bytes // 2**20,
         kernel=f"{platform.system()} {platform.release()}",
         python=f"{platform.python_implementation()} {platform.python_version()}",
         version=__version__,
@@ -73,16 +74,12 @@ def busy_cores(seconds: float = 0.3) -> float:
     return len(mine) * (1 - (idle_after - idle_before) / (all_after - all_before)) if all_after > all_before else 0.0
 
 
-def _memory_bytes() -> int:
-    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-
-
 def require_memory(setting: str, min_bytes: float) -> None:
     """Raise InvalidInput, naming the ``setting`` to lower, if a run needs more memory than this machine has."""
-    if min_bytes > _memory_bytes():
+    if min_bytes > memory().limit_bytes:
         raise InvalidInput(
             "the run does not fit into this machine's memory",
-            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {_memory_bytes() / 2**30:,.1f}",
+            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {memory().limit_bytes / 2**30:,.1f}",
             hint=f"Lower {setting}",
             code="usage",
         )

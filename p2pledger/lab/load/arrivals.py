@@ -13,7 +13,6 @@ moments are fixed beforehand; latency counts from them.
 
 from __future__ import annotations
 
-import os
 import random
 import re
 from collections.abc import Iterator
@@ -21,6 +20,7 @@ from dataclasses import dataclass, field
 from math import inf, sqrt
 from pathlib import Path
 
+from p2pledger.engine.server.resources import memory
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
@@ -115,7 +115,7 @@ class Arrivals:
 
 def max_trades() -> int:
     """Return a number of trades above which a run cannot fit into this machine's memory."""
-    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // _MIN_TRADE_BYTES
+    return memory().limit_bytes // _MIN_TRADE_BYTES
 
 
 def require_room(trades: float) -> None:

@@ -16,6 +16,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from p2pledger.engine.server.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.market.history.packed import MOST_IN_BLOCK, PLACE_BYTES, RECENT
 from p2pledger.market.index.layer import BEHIND_ALL, Layer
@@ -89,7 +90,7 @@ class IndexReader:
             self._reader = sqlite3.connect(
                 f"{self.path.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None, check_same_thread=False
             )
-            self._reader.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+            self._reader.execute(f"PRAGMA cache_size = -{cache_kib(CACHE_KIB)}")
             [self._format] = self._reader.execute("PRAGMA user_version").fetchone()
             for table in ADDED_TABLES if self._format == 2 else ():
                 self._reader.execute(f"CREATE TEMP TABLE {table}")

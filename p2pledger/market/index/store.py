@@ -33,6 +33,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine.server.resources import cache_kib
 from p2pledger.engine.storage.files import set_aside
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.market.history.packed import JOURNAL, RECENT, ROOTS, SUBTREES, Packed, packed_of
@@ -132,7 +133,7 @@ class Index(IndexReader):
                 "journal_mode = WAL",
                 "synchronous = NORMAL",
                 "secure_delete = OFF",  # Some builds would overwrite the pages of each merged run.
-                f"cache_size = -{_WRITER_CACHE_KIB}",
+                f"cache_size = -{cache_kib(_WRITER_CACHE_KIB)}",
                 f"wal_autocheckpoint = {_CHECKPOINT_PAGES}",
             ):
                 writer.execute(f"PRAGMA {pragma}")

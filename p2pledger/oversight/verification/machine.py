@@ -17,6 +17,7 @@ from typing import Any
 from p2pledger import core
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
 from p2pledger.engine.server.open_files import NEEDED_FILES, allowed_files
+from p2pledger.engine.server.resources import processors
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -48,7 +49,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
         else f"a node with {MAX_SESSIONS:,} sessions would run out of them; raise the hard limit (ulimit -Hn, or "
         "LimitNOFILE of its service)",
     )
-    add("processors", True, str(len(os.sched_getaffinity(0))))
+    add("processors", True, str(processors()))
     if not directory.is_dir():
         raise InvalidInput(f"{directory} is not a directory", code="no_directory")
     try:

@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from p2pledger.engine.network.transport.listening import open_listeners, unmapped
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -63,7 +64,7 @@ def server_tls(certificate: Path, key: Path, client_authority: Path | None = Non
 async def listen(host: str, port: int) -> list[trio.SocketListener]:
     """Open a port; 0 picks a free one, which ``listeners[0].socket.getsockname()`` shows. Raises BadConfiguration."""
     try:
-        return await trio.open_tcp_listeners(port, host=host)
+        return await open_listeners(host, port)
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration("the port cannot be opened", where=f"{host}:{port}", why=why) from error
@@ -145,7 +146,7 @@ class Acceptor:
         with trio.move_on_after(self._logon_timeout_s) as stranger:
             self._strangers[stranger] = None
             try:
-                address = plain.socket.getpeername()[0]
+                address = unmapped(plain.socket.getpeername()[0])
                 plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, True)  # HeartBtInt may be 0.
                 session, logon = await self._admit(stream, framer)
             except (PeerFault, *STREAM_ERRORS) as error:

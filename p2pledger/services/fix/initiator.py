@@ -44,7 +44,7 @@ async def open_stream(host: str, port: int, tls: ssl.SSLContext | None = None) -
             if tls is None:
                 return plain
             what, code = "the TLS handshake failed", "fix_tls"
-            stream = trio.SSLStream(plain, tls, server_hostname=host)
+            stream = trio.SSLStream(plain, tls, server_hostname=host.removesuffix("."))
             try:
                 await stream.do_handshake()
             except BaseException:

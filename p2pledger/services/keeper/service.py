@@ -29,6 +29,7 @@ from p2pledger.client.confidential.reading import Policies, local_seeds
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, LocalEnd, Session, open_session
 from p2pledger.engine.network.transport.callers import Callers
+from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, ledger_faults, serving
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault, leaves
 from p2pledger.primitives.keys import Keypair
@@ -85,7 +86,7 @@ async def serve(
     failure: BaseException | None = None
     with open_store(settings.store, genesis.network_id + account) as db, ExitStack() as sockets:
         try:
-            listeners = await trio.open_tcp_listeners(settings.port, host=settings.host)
+            listeners = await open_listeners(settings.host, settings.port)
         except OSError as error:
             where, why = f"{settings.host}:{settings.port}", error.strerror or str(error)
             raise BadConfiguration("the service cannot listen", where=where, why=why, code="cannot_listen") from None

@@ -16,6 +16,7 @@ import trio
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import OBSERVER, CannotConnect, Identity, LocalEnd, Refused, open_session
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Callers
+from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESSIONS
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status, serving
 from p2pledger.engine.storage.errors import StorageFailed
@@ -158,7 +159,7 @@ async def serve(
                     await session.run(deliver)
 
         try:
-            listeners = await trio.open_tcp_listeners(port, host=host)
+            listeners = await open_listeners(host, port)
         except OSError as error:
             why = error.strerror or str(error)
             raise InvalidInput("the mintette cannot listen", where=f"{host}:{port}", why=why, code="no_port") from None

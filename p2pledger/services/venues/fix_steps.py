@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 
 import trio
 
+from p2pledger.engine.network.transport.listening import local_host
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.trading import BookLine
@@ -124,7 +125,7 @@ class FixSteps:
 
     @property
     def _address(self) -> tuple[str, int]:
-        host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self._config.host, self._config.host)
+        host = local_host(self._config.host)
         return self._options.host or host, self._options.port or self._config.port
 
     async def _connect(self) -> trio.abc.Stream:
@@ -147,7 +148,7 @@ class FixSteps:
                 context.load_cert_chain(options.certificate, password=b"")
         except OSError as error:
             raise Failed(f"a certificate cannot be used: {error}", "Give PEM files, with the key unencrypted") from None
-        stream = trio.SSLStream(plain, context, server_hostname=self._address[0])
+        stream = trio.SSLStream(plain, context, server_hostname=self._address[0].removesuffix("."))
         try:
             await stream.do_handshake()
         except STREAM_ERRORS as error:

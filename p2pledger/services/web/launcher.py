@@ -16,6 +16,7 @@ from typing import Final
 import trio
 
 from p2pledger.cluster.index_folder import folder_of
+from p2pledger.engine.network.transport.listening import listening_socket
 from p2pledger.engine.server.children import end_child, module_command, open_child
 from p2pledger.primitives.errors import InvalidInput
 
@@ -42,8 +43,7 @@ def require_installed() -> None:
 def listening_on(host: str, port: int) -> socket.socket:
     """InvalidInput ``no_port`` if the address cannot be bound."""
     try:
-        family = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][0]
-        return socket.create_server((host, port), family=family, backlog=_BACKLOG)
+        return listening_socket(host, port, _BACKLOG)
     except OSError as error:
         hint = "Choose another port; 0 takes a free one"
         why = error.strerror or str(error)

@@ -46,7 +46,7 @@ def test_a_key_that_others_can_read_is_refused(tmp_path: Path) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     path = config.directory / "node.key"
     assert path.stat().st_mode & 0o777 == 0o600
-    path.chmod(0o640)
+    path.chmod(0o604)
     with pytest.raises(BadConfiguration, match=r"can be read by others.*chmod 600"):
         load_keypair(config.directory)
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.directory.contacts import Contact, Contacts
+from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.network.effects import OBSERVER, Identity, SessionOpened
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.keys import Keypair
 from tests.engine.network.small_network import ACCOUNTS, CASH, SmallNetwork
 
@@ -42,3 +42,20 @@ def test_a_contact_that_the_state_never_confirms_loses_its_session() -> None:
 def test_what_could_not_be_dialled_or_shown_is_refused(change: dict[str, object]) -> None:
     with pytest.raises(PeerFault):
         Contact.decode(replace(OLD, **change).values())
+
+
+def test_an_absolute_name_is_dialled_with_its_dot_and_announced_without(tmp_path: Path) -> None:
+    longest = ".".join(["a" * 63] * 3 + ["a" * 61, ""])
+    assert host_and_port(f"{longest}:65535") == (longest, 65_535)
+    for address in (".:7400", "a..:7400", "[::1].:7400"):
+        with pytest.raises(BadConfiguration):
+            host_and_port(address)
+    own = replace(OLD, host="node.csd.example.").signed(KEYPAIR, NETWORK)
+    assert own.values()[2] == "node.csd.example:7400"
+    founder, stranger = Contacts.of([replace(own, time_ms=0, signature=b"")]), Contacts()
+    assert founder.learn(Contact.decode(own.values()), NETWORK)
+    founder.save(tmp_path)
+    assert Contacts.load(tmp_path) == Contacts.of([own])
+    # The dot is not signed, so whoever passes a contact on must not be able to add one.
+    assert stranger.learn(Contact.decode((*own.values()[:2], own.address, *own.values()[3:])), NETWORK)
+    assert stranger.by_key[own.key].host == "node.csd.example"

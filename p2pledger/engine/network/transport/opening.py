@@ -18,6 +18,7 @@ import trio
 from p2pledger.engine.network.certificates import DELEGATION_PROTOCOL, NodeCertificate
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
 from p2pledger.engine.network.handshake import Admission, Handshake, LocalEnd, Refused
+from p2pledger.engine.network.transport.listening import unmapped
 from p2pledger.engine.network.transport.liveness import keep_alive
 from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Session, reason_of
 from p2pledger.engine.network.transport.tls import GONE, TlsStream
@@ -151,7 +152,7 @@ def _address_of(sock: socket.socket) -> str:
         host, port = sock.getpeername()[:2]
     except OSError:
         return "unknown"
-    return f"{host}:{port}"
+    return f"{unmapped(host)}:{port}"
 
 
 def _system_reason(error: OSError) -> str:

@@ -41,6 +41,7 @@ from p2pledger.engine.network.events import (
 from p2pledger.engine.network.handshake import Admission, LocalEnd
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
+from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
@@ -147,7 +148,7 @@ class Sessions:
     async def listen(self, host: str, port: int) -> int:
         """Bind and say the port; 0 takes a free one. InvalidInput ``cannot_listen``. Nobody is answered before run."""
         try:
-            listeners = await trio.open_tcp_listeners(port, host=host)
+            listeners = await open_listeners(host, port)
         except OSError as error:
             raise InvalidInput(
                 f"cannot listen on {host}:{port}",

@@ -23,6 +23,7 @@ from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.poller import Poller
+from p2pledger.engine.server.resources import processors
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.bench.progress import Progress
@@ -57,7 +58,7 @@ class _CommitTimes:
 
 
 def local_cores() -> int:
-    return len(os.sched_getaffinity(0))
+    return processors()
 
 
 def measure_costs(progress: Progress) -> Costs:

@@ -19,6 +19,7 @@ from typing import Any, Final, TypeAlias
 
 import msgpack
 
+from p2pledger.engine.server.resources import cache_kib
 from p2pledger.services.fix.store import Store
 
 _INDEXES: Final = """
@@ -208,7 +209,7 @@ class Rows:
         self._unanswered = self._journal_bytes = self._last_entry = 0
         self._journal: deque[tuple[int, int, list[list[int]]]] = deque()
         """Each entry's number, its size, and the numbers of its rows in each table."""
-        self._db.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
+        self._db.execute(f"PRAGMA cache_size = -{cache_kib(_CACHE_KIB)}")
         with store.transaction() as db:
             self._requests = _Table(store, "gateway_requests", Request)
             self._orders = _Table(store, "gateway_orders", Order)
