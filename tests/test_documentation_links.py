@@ -50,7 +50,7 @@ def test_links_resolve(page: Path) -> None:
 
 def test_cited_pages_exist() -> None:
     """Docstrings, comments, help texts and error hints cite a page by its path from the root of the repository."""
-    sources = [*PAGES, REPOSITORY / "Makefile", *REPOSITORY.glob("deploy/*")]
+    sources = [*PAGES, REPOSITORY / "Makefile", *filter(Path.is_file, REPOSITORY.glob("deploy/**/*"))]
     for folder in "p2pledger", "tests", "benchmarks":
         sources += [path for path in (REPOSITORY / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
     missing = [

@@ -126,7 +126,8 @@ def test_documents_use_the_visible_spellings() -> None:
     former = "|".join(old.replace(" ", r"\s+") for old in former_spellings())
     hidden = re.compile(rf"(?:[`'/(]|\$ |^ *)p2pledger\s+({former})(?![\w-])", re.MULTILINE)
     assert hidden.findall("$ p2pledger market open-repo\n`p2pledger repo open`") == ["market open-repo"]
-    paths = [path for path in (*DOCUMENTS, *REPOSITORY.glob("deploy/*")) if path.name != "CHANGELOG.md"]
+    deployed = filter(Path.is_file, REPOSITORY.glob("deploy/**/*"))
+    paths = [path for path in (*DOCUMENTS, *deployed) if path.name != "CHANGELOG.md"]
     assert [(path.name, old) for path in paths for old in hidden.findall(path.read_text("utf-8"))] == []
 
 

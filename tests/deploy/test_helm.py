@@ -1,0 +1,205 @@
+"""The Helm chart on a real API server, whose pods then run as plain processes (docs/operating/kubernetes.md)."""
+
+import json
+import shutil
+import socket
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+import p2pledger
+from p2pledger.engine.server import safety_stop
+from tests.cluster.institutions.market import market_in, ok
+from tests.cluster.institutions.test_running import eventually
+from tests.deploy.control_plane import CHART, PROGRAMS, ControlPlane, helm
+from tests.deploy.kubelet import DOMAIN, Kubelet, has_namespaces
+
+INSTITUTION = {"institution": {"name": "Alpha", "address": "ledger.alpha.example:7400"}}
+SERVICES = "web", "fix", "relay", "keeper", "mintette", "export"
+
+
+@pytest.fixture(scope="module")
+def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
+    if missing := [name for name in PROGRAMS if shutil.which(name) is None]:
+        pytest.skip(f"no {missing[0]} here: conda-forge has kubernetes-server, kubernetes-helm and etcd")
+    with ExitStack() as stack:
+        yield ControlPlane(tmp_path_factory.mktemp("plane"), stack)
+
+
+@pytest.fixture
+def kubelet(plane: ControlPlane, tmp_path: Path) -> Iterator[Kubelet]:
+    if not has_namespaces():
+        pytest.skip("no private user and mount namespaces")
+    with ExitStack() as stack:
+        yield Kubelet(plane, tmp_path, stack)
+
+
+def add_secret(plane: ControlPlane, name: str, files: dict[str, bytes]) -> None:
+    data = {file: b64encode(content).decode() for file, content in files.items()}
+    assert plane.create("secrets", {"metadata": {"name": name}, "data": data})[0] == 201
+
+
+def may_be_down(plane: ControlPlane, release: str) -> tuple[int, int]:
+    """Return how many pods the disruption budget spares, and of how many."""
+
+    def budget() -> dict[str, dict[str, int]]:
+        return plane.named("poddisruptionbudgets", "apis/policy/v1")[release]
+
+    eventually(lambda: budget()["status"]["expectedPods"])
+    return budget()["spec"]["maxUnavailable"], budget()["status"]["expectedPods"]
+
+
+def test_the_chart_has_the_version_of_the_package() -> None:
+    assert f'\nappVersion: "{p2pledger.__version__}"\n' in (CHART / "Chart.yaml").read_text()
+
+
+@pytest.mark.slow
+def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
+    values = INSTITUTION | {"podSecurityContext": {"runAsUser": 0, "runAsNonRoot": False}}
+    settings = [f"--set-json={name}={json.dumps(value)}" for name, value in values.items()]
+    assert helm(plane.home, "install", "root", CHART, *settings).returncode == 0
+    refusal = 'pods "root-0" is forbidden: violates PodSecurity "restricted:latest"'
+    eventually(lambda: any(refusal in event["message"] for event in plane.named("events").values()))
+    assert "root-0" not in plane.named("pods")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("helm") is None, reason="no helm here: conda-forge has kubernetes-helm")
+@pytest.mark.parametrize(
+    ("settings", "sentence"),
+    [
+        ("institution.address=", "needs institution.address"),
+        ("replicas=2", "replicas"),
+        ("node.settings.listen_port=1", "listen_port is set by the chart"),
+        ("web.enabled=true,node.settings.index=false", "web needs node.settings.index"),
+        ("fix.enabled=true", "fix.secret is required"),
+        ("testNetwork.enabled=true", "makes its own members"),
+        ("institution.name=,testNetwork.enabled=true,testNetwork.load.generators=5", "must not exceed"),
+    ],
+)
+def test_bad_values_are_refused_by_name(tmp_path: Path, settings: str, sentence: str) -> None:
+    done = helm(tmp_path, "template", "bad", CHART, f"--set=institution.name=A,institution.address=a:1,{settings}")
+    assert (done.returncode, sentence in done.stderr) == (1, True), done.stderr
+
+
+@pytest.mark.slow
+def test_a_test_network_settles_the_trades_of_its_parallel_job(plane: ControlPlane, kubelet: Kubelet) -> None:
+    shipped = f"--values={CHART}/values-test-network.yaml"
+    plane.install("net", {}, shipped)
+    for index in range(4):
+        plane.pod(f"net-load-1-{index}", {"load"})
+    seed = plane.named("secrets")["net-seed"]["data"]
+    load = {"generators": 2, "args": ["--rates=10,20", "--seconds=1", "--warmup=0", "--limit=60"]}
+    plane.install("net", {"testNetwork": {"load": load}}, shipped)
+    assert plane.named("secrets")["net-seed"]["data"] == seed
+
+    nodes = [kubelet.admit(f"net-{index}", {"node", "admin"}) for index in range(4)]
+    generators = [kubelet.admit(f"net-load-2-{index}", {"load"}) for index in range(2)]
+    assert may_be_down(plane, "net") == (1, 4)
+    generators[1].start("load")  # Pods start in any order.
+    for node in nodes:
+        node.prepare()
+        node.start("node")
+    generators[0].start("load")
+    for node in nodes:
+        node.await_probes("node")
+    generators[1].wait("load")
+    log = generators[0].wait("load")
+    merged = json.loads(log.splitlines()[-1])
+    assert merged["missing_generators"] == []
+    assert [(row["committed"], row["correct"]) for row in merged["rows"]] == [(20, True), (40, True)]
+
+    nodes[3].stop("node")
+    again = kubelet.admit("net-3", {"node", "admin"})  # Its files get the group's permissions.
+    again.prepare()
+    again.start("node")
+    assert "voting" in again.run("p2pledger node status --wait 90")
+
+
+@pytest.mark.slow
+def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPlane, kubelet: Kubelet) -> None:
+    own = {"name": "Alpha", "roles": ["bank", "depository", "venue"], "registers": ["CSD"]}
+    values = {
+        "institution": own | {"address": f"alpha-node.{DOMAIN}:7400"},
+    }
+    values |= {"secrets": {"memberKey": "member", "passphrase": "member"}}
+    with market_in(kubelet.home / "other") as other:
+        ok("keys", "new", member := kubelet.home / "Alpha.json")
+        add_secret(plane, "member", {"member.json": member.read_bytes(), "passphrase": b"correct horse battery"})
+        plane.install("alpha", values | {"node": {"settings": {"keep_blocks": 100_000}}})
+        pod = kubelet.admit("alpha-0", {"admin"})
+        assert may_be_down(plane, "alpha") == (0, 1)
+        pod.prepare()
+        pod.start("admin")
+        pod.run(
+            "cp card.toml $TMPDIR; cd $TMPDIR; p2pledger network genesis draft founding.toml card.toml --name own\n"
+            "p2pledger network genesis sign founding.toml\n"
+            "p2pledger network genesis assemble founding.toml *.signature\n"
+            "p2pledger fix init gateway --as Alpha --account Alpha"
+        )
+        pod.stop("admin")
+        made = pod.home / "tmp/admin"
+        gateway = {path.name: path.read_bytes() for path in (made / "gateway").glob("gateway.*")}
+        gateway["gateway.toml"] = (
+            gateway["gateway.toml"]
+            .replace(b'"127.0.0.1"', f'"{pod.address}"'.encode())
+            .replace(b'"store"', b'"/var/lib/p2pledger-fix"')
+        )
+        add_secret(plane, "gateway", gateway)
+        other.init("Alpha", "--role", "bank")
+        other.found(["Alpha"])
+        other.start("Alpha")
+        key = (other.home / "Alpha/keys/Alpha.json").read_bytes()
+        add_secret(plane, "cash", {"network.json": other.network.read_bytes(), "member.json": key})
+
+        services = {
+            "web": {},
+            "fix": {"secret": "gateway"},
+            "relay": {"ledgers": {"cash": {"member": "Alpha", "secret": "cash"}}},
+            "keeper": {"address": f"alpha-keeper.{DOMAIN}:7435"},
+            "mintette": {"money": "EUR@CSD"},
+            "export": {"out": "/var/lib/lake", "args": ["--every=1"]},
+        }
+        values |= {name: settings | {"enabled": True} for name, settings in services.items()}
+        values |= {"extraVolumes": [{"name": "lake", "emptyDir": {}}]}
+        values |= {"extraVolumeMounts": [{"name": "lake", "mountPath": "/var/lib/lake"}]}
+        plane.install("alpha", values, f"--set-file=network.file={made}/network.json")
+        pod = kubelet.admit("alpha-0", {"node", "admin", *SERVICES})
+        pod.prepare()
+        folder = pod.home / "data/institution/nodes/Alpha"
+        assert "keep_blocks" not in json.loads((folder / "config.json").read_text())
+        assert "encrypted" in json.loads((folder / "node.key").read_text())
+        pod.start("node")
+        pod.await_probes("node")
+        assert [pod.run("ls keys", name) for name in ("node", "web", "admin")] == ["", "", "Alpha.json\n"]
+        pod.run("p2pledger market define --asset EUR@CSD --kind money --decimals 2 --issuer Alpha --name Euro")
+        other.healthy("Alpha")
+        pod.start(*SERVICES)
+        for name in SERVICES:
+            pod.await_probes(name)
+        pod.run("p2pledger bench load --rates 10 --seconds 1 --warmup 0 --limit 60 --out $TMPDIR/load")
+        [run] = (made / "load/runs").iterdir()
+        assert json.loads(run.read_text())["committed"] == 10
+        eventually(lambda: list((pod.home / "lake").glob("movements/**/*.parquet")))
+        for name, service in plane.named("services").items():
+            for port in service["spec"]["ports"] if name.startswith("alpha") else ():
+                socket.create_connection((pod.address, port["targetPort"])).close()
+        assert pod.get(8080, "/", Host=f"alpha-web.{DOMAIN}") == 200
+        pod.stop(*SERVICES, "node")
+
+    safety_stop.record_stop(folder, "finality_violated", "two final blocks")
+    pod.start("node")
+    pod.await_probes("node", ("startup", "liveness"))
+    assert pod.get(7401, "/ready") == 503
+    pod.run("p2pledger node clear-stop --yes")
+    pod.await_probes("node")
+    pod.stop("node")
+
+    shutil.rmtree(pod.home / "data/institution")
+    assert "the volume has no keys" in pod.prepare(code=1)
+    values |= {"maintenance": True, "secrets": {"pin": "pin"}}
+    plane.install("alpha", values, f"--set-file=network.file={made}/network.json")
+    assert "initContainers" not in plane.pod("alpha-0", {"admin"})["spec"]
