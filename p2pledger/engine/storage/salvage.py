@@ -22,7 +22,7 @@ from p2pledger.engine.storage import pruning
 from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, want_rebuild
 from p2pledger.engine.storage.database import CHAIN, Connection, translated
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory
+from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import (
@@ -43,6 +43,9 @@ from p2pledger.engine.storage.verify import block_of
 
 _UNFINISHED: Final = "rebuilding"
 _FINISHED: Final = "rebuilt"
+_WAL: Final = f"{CHAIN_FILE}-wal"
+_KEPT_WAL: Final = f"{_WAL}-kept"
+"""SQLite deletes a write-ahead log in which it finds nothing, also for a connection that only reads."""
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
@@ -74,10 +77,12 @@ def open_salvaging(
                     fresh, kept = False, _give_up_votes(directory)
                     notes.append(f"{found}. The vote log is kept in {kept.name}")
                     continue
+                want_rebuild(directory, found)
+                if (directory / _WAL).exists() and not (directory / _KEPT_WAL).exists():
+                    write_durably(directory / _KEPT_WAL, (directory / _WAL).read_bytes())
                 if not _copy_readable(directory, {"network_id": network_id, "node_key": node_key}) and not has_peers:
                     shutil.rmtree(directory / _UNFINISHED)
                     raise
-                want_rebuild(directory, found)
                 (directory / _UNFINISHED).rename(directory / _FINISHED)
                 sync_directory(directory)
                 notes.append(f"{found}. It is rebuilt from its readable rows, and kept in {_exchange(directory).name}")
@@ -109,7 +114,9 @@ def _exchange(directory: Path) -> Path:
     """Put the finished file in place, and return the folder of the old one. Every step can be repeated."""
     finished, kept = directory / _FINISHED, directory
     if (finished / CHAIN_FILE).exists():
-        kept = set_aside(directory, [CHAIN_FILE, f"{CHAIN_FILE}-wal", f"{CHAIN_FILE}-shm"])
+        kept = set_aside(directory, [CHAIN_FILE, _WAL, f"{CHAIN_FILE}-shm", _KEPT_WAL])
+        with suppress(FileNotFoundError):
+            (kept / _KEPT_WAL).replace(kept / _WAL)
         (finished / CHAIN_FILE).rename(directory / CHAIN_FILE)
         sync_directory(directory)
     remove_durably(directory / REBUILD_FILE)

@@ -1,5 +1,6 @@
 """Damage fails only the request that needs it, and the node heals from its peers: running, and at its start."""
 
+import random
 import shutil
 import sqlite3
 from collections.abc import AsyncIterator, Iterator
@@ -48,6 +49,7 @@ from tests.engine.server.grown import (
 )
 from tests.engine.server.liar import flipped, lying
 from tests.engine.server.small_node import BANK, make_directory
+from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
 
@@ -455,3 +457,41 @@ async def test_a_damaged_index_is_rebuilt_only_from_all_blocks(tmp_path: Path, i
             assert (config.directory / "index/damaged-1/index.db").exists()
             await trade(server, 2)
             await until(lambda: not (config.directory / "index/damaged-1").exists())
+
+
+@pytest.mark.parametrize("seed", range(sized(2, full=60)))
+async def test_damage_anywhere_in_the_block_log_heals(tmp_path: Path, scrubs_at_once: None, seed: int) -> None:
+    """Bits or sectors of the raw file. Damaged pages need one more start."""
+    founder, config, chance = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path), random.Random(seed)
+    data = bytearray((path := config.directory / "chain.db").read_bytes())
+    for _ in range(3 if seed % 2 else 60):
+        at = chance.randrange(PAGE_BYTES, len(data) - 512)
+        data[at : at + (512 if seed % 2 else 1)] = chance.randbytes(512 if seed % 2 else 1)
+    path.write_bytes(data)
+    for start in (1, 2):
+        async with started(founder) as other, started(replace(config, peers=(address_of(other, FOUNDER),))) as server:
+            await until(lambda start=start: len(events(config, "scrubbed")) == start)
+            await caught_up(server, other)
+            assert server.may_vote
+    async with started(config) as server:
+        await trade(server, 2)
+    assert (findings(config), Progress.load(config.directory).findings) == ((), ())
+
+
+@pytest.mark.parametrize(("file", "may_vote"), [("chain.db-wal", True), ("votes.db-records", False)])
+async def test_a_damaged_log_after_a_crash_does_not_prevent_the_start(
+    tmp_path: Path, scrubs_at_once: None, file: str, may_vote: bool
+) -> None:
+    config = grown(tmp_path)
+    async with started(config) as server:
+        await trade(server, 4)
+        await until(lambda: run(config, "SELECT max(height) FROM finals") == [(server.standing().height,)])
+        crashed = replace(config, directory=shutil.copytree(config.directory, tmp_path / "crashed"))
+        (crashed.directory / "node.log").write_bytes(b"")
+    damaged = bytearray((crashed.directory / file).read_bytes())
+    damaged[20] ^= 1
+    (crashed.directory / file).write_bytes(damaged)
+    async with started(crashed) as server:
+        assert server.may_vote == may_vote
+    assert (crashed.directory / "damaged-1" / file).read_bytes() == damaged
+    assert findings(crashed) == ()
