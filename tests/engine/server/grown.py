@@ -127,6 +127,7 @@ def grown(tmp_path: Path, index: int = VALIDATOR, /, **settings: Any) -> ServerC
     """A copy of one node's directory, an archive of about 100 blocks. The network is made once for all tests."""
     directory = shutil.copytree(_grown(tmp_path.parent) / f"node-{index}", tmp_path / f"node-{index}")
     (directory / "node.log").write_bytes(b"")
+    (directory / "scrub.json").unlink(missing_ok=True)  # A slow machine gets as far as the first pass.
     config = replace(load_config(directory), **settings)
     write_config(config)
     return config
