@@ -18,7 +18,7 @@ from p2pledger.cli.output import ExitCode, emit_error
 __all__ = ["AmountCommand", "Commands", "Heading", "narrowed", "native_money"]
 
 _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
-"""Typer brings it from where its Click is, which is not the same place in all its versions."""
+"""Click's usage error. It is found through Typer, whose versions keep Click in different places."""
 
 
 class Heading(StrEnum):

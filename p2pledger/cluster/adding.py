@@ -59,7 +59,7 @@ _MONEY_DIVISOR: Final = 100
 
 @dataclass(slots=True)
 class Addition:
-    """``connect`` opens a session with a node's own key, and ``follow`` watches a node that was started."""
+    """Adds one node. ``connect`` opens a session with a node's own key, and ``follow`` watches a started node."""
 
     nodes: Nodes
     connect: Callable[[str], AbstractAsyncContextManager[Client]]
@@ -241,7 +241,7 @@ class Addition:
                 await voters.enact(proposal)
 
     async def _wait_until_voting(self) -> None:
-        """The validators make empty blocks until the epoch of the seat is there."""
+        """Wait until the new validator votes. The validators make empty blocks until its epoch begins."""
         async with self.connect(self.name) as client:
             first_height, report_s = 0, 0.0
             while (health := await health_of(client)).state != "voting":

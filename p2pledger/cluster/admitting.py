@@ -22,7 +22,8 @@ _REGISTERS_FILE: Final = "registers.toml"
 
 
 def write_admission(institution: Institution, *, is_new_key: bool = False, say: Say = silent) -> Path | None:
-    """The file for ``p2pledger network proposal make``; None where the genesis admits it already, or admits anybody.
+    """Write the admission file for ``p2pledger network proposal make``. Return None if the genesis already admits the
+    institution, or admits anybody.
 
     ``is_new_key``: it was admitted, and only its node key has changed. ``say`` gets a sentence for each part of the
     card that the file does not ask for as it stands.

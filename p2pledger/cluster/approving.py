@@ -1,4 +1,4 @@
-"""A validator signs a proposal, whatever it proposes: with the node key that lies in a cluster's directory."""
+"""Signs any kind of proposal with a validator's node key from a cluster's directory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ ProposalT = TypeVar("ProposalT", bound=_Proposal)
 
 
 def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) -> ProposalT:
-    """The proposal with this validator's approval, written back to its file. InvalidInput if it cannot be his."""
+    """Add a validator's approval to a proposal file, and return the proposal. Raises InvalidInput for an unknown node
+    or another network's proposal.
+    """
     consortium = Consortium.load(directory)
     seats = stored_nodes(directory)
     if validator not in seats:

@@ -138,7 +138,7 @@ def restore(
     encrypt: bool = False,
     token: Pkcs11Token | None = None,
 ) -> tuple[Institution, int]:
-    """An institution in a new directory, with a new node key; and the height that it has.
+    """Restore a backup into a new directory with a new node key. Return the institution and its final height.
 
     BadConfiguration ``bad_backup``, or DamagedStore; the directory is empty then.
     """

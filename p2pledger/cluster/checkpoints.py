@@ -38,22 +38,22 @@ __all__ = ["Worlds"]
 
 _T = TypeVar("_T")
 _REST_S: Final = 60.0
-"""Time in which the nodes have to come to rest."""
+"""The time limit for the nodes to become idle."""
 _LOOK_S: Final = 0.005
-"""Between two looks at nodes that are coming to rest."""
+"""The polling interval while waiting for the nodes to become idle."""
 _CLOSE_S: Final = 10.0
 """Time in which a node has to close its files, before it is killed."""
 
 
 class Worlds:
-    """``clients``: those that are told; ``follow`` looks after a node that was started anew."""
+    """Takes and restores snapshots. ``clients`` are notified of a restore; ``follow`` watches a restarted node."""
 
     def __init__(self, nodes: Nodes, clients: Set[Client], follow: Callable[[Node], None]) -> None:
         self._nodes = nodes
         self._clients = clients
         self._follow = follow
         self._common_heights: dict[str, int] = {}
-        """Snapshot -> up to which height its past is that of the present: clients may believe what they heard of it."""
+        """By snapshot, the height up to which its chain equals the current one. Clients keep their data up to there."""
 
     async def keep(self, name: str) -> Snapshot:
         """See ``Cluster.snapshot``."""
@@ -178,7 +178,7 @@ class Worlds:
             await client.go_back(common)
 
     async def _open(self, nodes: Iterable[Node]) -> None:
-        """Starts nodes that are closed, or gone. Clients come back when they want something: there may be many."""
+        """Start the closed or ended nodes. Clients reconnect on demand, since there may be many."""
         for client in self._clients:
             client.rest()
         was_closed = {node: node.is_closed for node in nodes}
@@ -189,12 +189,12 @@ class Worlds:
 
 
 def _one_of(standings: Sequence[Standing]) -> Standing | None:
-    """Where all stand with nothing unfinished, if they do."""
+    """Return the nodes' common final block if all are idle at the same one, else None."""
     return standings[0] if standings[0].at_rest and len(set(standings)) == 1 else None
 
 
 async def _close(node: Node) -> None:
-    """Whatever it does; what it has not stored yet may be lost."""
+    """Close a node, and kill it if that fails. Unstored records may be lost then."""
     if node.is_ready:
         with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
             await node.close()
@@ -203,7 +203,7 @@ async def _close(node: Node) -> None:
 
 
 async def _of_all(nodes: Iterable[Node], ask: Callable[[Node], Awaitable[_T]]) -> list[_T]:
-    """The answers of all nodes, which are asked at once. The first NodeFailed, when all have answered or failed."""
+    """Ask all nodes concurrently, and return their answers. Raise the first NodeFailed after all have finished."""
     found: list[_T] = []
     failures: list[NodeFailed] = []
 

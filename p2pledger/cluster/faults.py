@@ -1,4 +1,4 @@
-"""The faults that are in force in a cluster because somebody asked for them. Names are those of nodes."""
+"""The injected faults that are in force in a cluster, by node name."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ _MAX_LOSS_PERCENT = 50.0
 
 @dataclass(slots=True)
 class Faults:
-    """What was asked for since the last ``heal``. Paused nodes are known by their processes."""
+    """The faults injected since the last ``heal``. Pauses are tracked by the nodes' processes instead."""
 
     groups: tuple[tuple[str, ...], ...] = ()
     """Parts of a cut network: nodes of different ones have no sessions with each other."""
     delays_ms: dict[frozenset[str], float] = field(default_factory=dict)
-    """Two nodes -> how much longer it takes from each to the other."""
+    """The extra one-way delay between each pair of nodes."""
     bandwidths_mbit: dict[str, float] = field(default_factory=dict)
     """The uplink of a node; 0 without a bound."""
     skews_ms: dict[str, float] = field(default_factory=dict)
@@ -40,7 +40,7 @@ class Faults:
         self.groups = tuple(tuple(group) for group in groups if group)
 
     def delay(self, one: str, other: str, delay_ms: float) -> None:
-        """So much longer in both directions; 0 ends it. InvalidInput."""
+        """Set the extra delay between two nodes in both directions; 0 removes it. Raises InvalidInput."""
         if one == other:
             raise InvalidInput(f"there is no link between {one} and itself", code="usage")
         _within(delay_ms, 0.0, _LONGEST_DELAY_MS, "a delay", "ms")
@@ -57,22 +57,22 @@ class Faults:
             del self.losses_percent[ends]
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
-        """The uplink of a node in the place of what the manifest says. InvalidInput."""
+        """Override a node's uplink bandwidth from the manifest. Raises InvalidInput."""
         _within(bandwidth_mbit, 0.0, 1_000_000.0, "a bandwidth", "Mbit/s")
         self.bandwidths_mbit[name] = bandwidth_mbit
 
     def skew(self, name: str, skew_ms: float) -> None:
-        """How far a clock is ahead of the machine's; behind it if negative. InvalidInput."""
+        """Set a node's clock offset from the machine's time; negative means behind. Raises InvalidInput."""
         _within(skew_ms, -_WIDEST_SKEW_MS, _WIDEST_SKEW_MS, "a skew", "ms")
         self.skews_ms[name] = skew_ms
 
     def strangers_of(self, name: str) -> list[str]:
-        """With whom a node has no sessions, because the network is cut."""
+        """Return the nodes from which a partition separates this node."""
         own = next((group for group in self.groups if name in group), None)
         return [other for group in self.groups if group is not own for other in group] if own else []
 
     def delays_from(self, name: str) -> dict[str, float]:
-        """Other node -> how much longer it is on the way there."""
+        """Return the extra delay from this node to each other node."""
         found = {}
         for pair, delay_ms in self.delays_ms.items():
             if name in pair:
@@ -91,14 +91,14 @@ class Faults:
         return found
 
     def as_json(self) -> dict[str, Any]:
-        """For a file."""
+        """Return the faults as JSON values."""
         delays_ms = [[*sorted(pair), delay_ms] for pair, delay_ms in self.delays_ms.items()]
         losses_percent = [[sorted(ends), loss_percent] for ends, loss_percent in self.losses_percent.items()]
         return {**asdict(self), "delays_ms": delays_ms, "losses_percent": losses_percent}
 
     @classmethod
     def of_json(cls, values: Mapping[str, Any]) -> Self:
-        """KeyError, TypeError or ValueError for what ``as_json`` did not give."""
+        """Parse the output of ``as_json``. Raises KeyError, TypeError or ValueError for other input."""
         return cls(
             tuple(tuple(map(str, group)) for group in values["groups"]),
             {frozenset((str(one), str(other))): float(delay_ms) for one, other, delay_ms in values["delays_ms"]},
@@ -108,7 +108,7 @@ class Faults:
         )
 
     def sentences(self) -> Iterator[str]:
-        """What is in force, for people."""
+        """Return a readable sentence for each active fault."""
         if self.groups:
             yield f"partition {' | '.join(','.join(group) for group in self.groups)}"
         for pair, delay_ms in self.delays_ms.items():

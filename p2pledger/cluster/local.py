@@ -66,9 +66,9 @@ from p2pledger.primitives.text.dates import time_text
 __all__ = ["Cluster"]
 
 NO_NETWORK = "none"
-"""Word in the place of a manifest: nothing lies between the nodes any more."""
+"""The value of ``network`` that removes the stored manifest."""
 _LAST_WORDS_S = 5.0
-"""Time in which a node that has hung up has to end and to say why."""
+"""How long to wait for a disconnected node to exit and report its error."""
 
 
 class Cluster:
@@ -233,7 +233,7 @@ class Cluster:
         self._nursery.start_soon(self._nodes.follow, node)
 
     def _asked_network(self) -> str | None:
-        """The text of the manifest that is asked for, "" for none; None if nothing is said. BadConfiguration."""
+        """Return the requested manifest's text: "" to remove it, None if unspecified. Raises BadConfiguration."""
         if self._network is None or str(self._network) == NO_NETWORK:
             return None if self._network is None else ""
         text = manifest_text(Path(self._network))
@@ -257,7 +257,7 @@ class Cluster:
     async def _open_new(self) -> None:
         """Gives a new ledger its sample assets. If nodes end meanwhile, the last error of one of them says why.
 
-        It says more than the end of our session with it; and with too few nodes we would wait in vain.
+        That error is more useful than a lost session, and with too few nodes the wait would never end.
         """
         failure: P2PLedgerError | None = None
         async with trio.open_nursery() as nursery:
@@ -293,9 +293,9 @@ class Cluster:
 
     @trio.lowlevel.enable_ki_protection
     async def _end(self, *, keep: bool) -> None:
-        """Whatever happened, no node stays behind.
+        """Stop all nodes, even after an error.
 
-        Ctrl-C is raised only where this waits, but there also through the shield; it kills the nodes at once.
+        Ctrl-C interrupts its waits despite the shield, and then kills the nodes at once.
         """
         try:
             with trio.CancelScope(shield=True):
@@ -629,7 +629,7 @@ class Cluster:
 
     @asynccontextmanager
     async def _known(self, connection: AbstractAsyncContextManager[Client], node: str) -> AsyncIterator[Client]:
-        """``restore`` tells all clients of the cluster."""
+        """Register a client, so that ``restore`` notifies it."""
         async with connection as client:
             refuse_submissions_to_observer(client, self.directory, node)
             self._clients.add(client)

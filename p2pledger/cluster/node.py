@@ -1,4 +1,4 @@
-"""One node that a cluster runs, whatever it runs in.
+"""One node of a cluster, in a process or in a thread.
 
 The node tells over a pipe when it listens and when it is ready; nothing is guessed from its log. Its other pipe comes
 from us, and tells it its peers (``server/control_pipe.py``). That pipe is also how a node learns that nobody wants it
@@ -62,17 +62,17 @@ class NodeFailed(P2PLedgerError):
 
 @dataclass(frozen=True, slots=True)
 class NodeStats:
-    """Used by its process since that started, and moved since the node was opened: bytes of the frames of sessions."""
+    """A node's resource usage since its process started, and its traffic in frame bytes since it was opened."""
 
     cpu_s: float = 0.0
     bytes_in: int = 0
     bytes_out: int = 0
     height: int = 0
-    """Of its newest final block."""
+    """The height of its newest final block."""
 
 
 class Node(ABC):
-    """A node from one ``spawn`` to its end; ``wait_listening`` and ``wait_ready`` follow what it tells."""
+    """A node from one ``spawn`` to its end. ``wait_listening`` and ``wait_ready`` read its reports."""
 
     def __init__(self, name: str, key: bytes, directory: Path) -> None:
         self.name = name
@@ -87,7 +87,7 @@ class Node(ABC):
         """Why it failed."""
         self.is_paused = False
         self.is_closed = False
-        """It runs, and has let go of its sockets and files."""
+        """Whether it is running with its sockets and files closed."""
         self.identity: ProcessIdentity | None = None
         """The process that it runs in."""
         self._control = -1
@@ -97,12 +97,12 @@ class Node(ABC):
 
     @property
     def log(self) -> Path:
-        """What the node writes about itself, one JSON object a line."""
+        """The node's log file, with one JSON object a line."""
         return self.directory / LOG_FILE
 
     @property
     def output(self) -> Path:
-        """What the interpreter may say on stdout and stderr."""
+        """The file that gets the interpreter's stdout and stderr."""
         return self.directory / "output.log"
 
     @property
@@ -125,7 +125,7 @@ class Node(ABC):
 
     @abstractmethod
     async def wait_ended(self) -> None:
-        """Until it has ended, for whatever reason; at once if it was never started."""
+        """Wait until the node has ended, for any reason. Return at once if it was never started."""
 
     @abstractmethod
     def _ending(self) -> tuple[str, bool]:
@@ -133,11 +133,11 @@ class Node(ABC):
 
     @abstractmethod
     async def _insist(self) -> None:
-        """It was asked to stop, and did not in time."""
+        """Force the node to end after it has failed to stop in time."""
 
     @abstractmethod
     def pause(self) -> None:
-        """It stands still, and its sockets stay open. NodeFailed if it does not run."""
+        """Suspend the node, with its sockets open. Raises NodeFailed if it is not running."""
 
     @abstractmethod
     def resume(self) -> None:
@@ -145,7 +145,7 @@ class Node(ABC):
 
     @abstractmethod
     def strike(self) -> None:
-        """Ends it without asking; who waits for it hears of that. Nothing happens if it does not run."""
+        """Kill the node without waiting for its end. Waiting tasks are notified. Does nothing if it is not running."""
 
     async def kill(self) -> None:
         """Ends it without asking, and waits until it is gone."""
@@ -226,17 +226,17 @@ class Node(ABC):
         return report
 
     async def fail(self, error: P2PLedgerError) -> None:
-        """It cannot be used; what may be left of it is stopped."""
+        """Mark the node as failed, and stop it if it still runs."""
         self.state, self.failure = "failed", str(error)
         await self.stop()
 
     @property
     def has_last_words(self) -> bool:
-        """It has ended by itself, and nobody has asked why."""
+        """Whether the node has ended by itself, and its reason has not been read yet."""
         return self.has_ended and self._ready is not None
 
     async def last_words(self) -> NodeFailed:
-        """Why the process ended by itself, as it told us, else as its log says."""
+        """Return why the process ended by itself, from its report or else from its log."""
         try:
             while True:
                 await self._next_report()
@@ -244,12 +244,12 @@ class Node(ABC):
             return error
 
     async def stats(self) -> NodeStats:
-        """What the node has used and moved. NodeFailed if it is not running."""
+        """Return the node's resource usage and traffic. Raises NodeFailed if it is not running."""
         values = await self._ask("stats")
         return NodeStats(float(values["cpu_s"]), int(values["bytes_in"]), int(values["bytes_out"]), values["height"])
 
     async def standing(self) -> Standing:
-        """Where it stands, and whether anything is unfinished. NodeFailed if it is not running."""
+        """Return the node's final block, and whether it is idle. Raises NodeFailed if it is not running."""
         return Standing(**await self._ask("standing"))
 
     async def sessions(self) -> dict[bytes, str]:
@@ -257,7 +257,8 @@ class Node(ABC):
         return {bytes.fromhex(key): name for key, name in (await self._ask("sessions")).items()}
 
     async def close(self) -> Standing:
-        """Lets go of its sockets and files, and waits to be spawned again; where it stood then. NodeFailed if it ends.
+        """Make the node close its sockets and files until the next ``spawn``, and return its final block. Raises
+        NodeFailed if it ends.
 
         For a node that runs and has told that it is ready.
         """
@@ -275,7 +276,7 @@ class Node(ABC):
         return report[answer or order]
 
     def _order(self, order: Mapping[str, Any]) -> None:
-        """One line on the control pipe, which holds far more than a line: it never blocks."""
+        """Write one command to the control pipe. The pipe's buffer is much larger, so this never blocks."""
         try:
             os.write(self._control, json.dumps(order).encode() + b"\n")
         except BrokenPipeError:
@@ -295,7 +296,7 @@ class Node(ABC):
         return last_error_in(self.log)
 
     def log_tail(self, lines: int = 4) -> str:
-        """The last lines of what the process said, in one."""
+        """Return the last lines of the process's output, joined into one."""
         for path in (self.output, self.log):
             try:
                 with path.open("rb") as file:
@@ -309,7 +310,9 @@ class Node(ABC):
         return ""
 
     def tell_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
-        """Where the others listen: key in hexadecimal -> (host, port). A node that has just died is not told."""
+        """Send the node its peers' addresses, as hexadecimal key -> (host, port). A node that has just died is
+        skipped.
+        """
         if self._control >= 0:
             self._order({"peers": {key: list(place) for key, place in peers.items()}})
 
@@ -321,7 +324,7 @@ class Node(ABC):
     def trouble(
         self, delays_ms: Mapping[str, float], bandwidth_mbit: float | None, losses: Mapping[str, float] | None = None
     ) -> None:
-        """So much more latency and loss to the nodes of these names, and another uplink, until told otherwise."""
+        """Replace the node's injected faults: extra latency and loss to the named nodes, and its uplink bandwidth."""
         if self._control >= 0:
             order: dict[str, Any] = {"delays_ms": dict(delays_ms), "losses": dict(losses or {})}
             if bandwidth_mbit is not None:
@@ -329,7 +332,7 @@ class Node(ABC):
             self._order({"trouble": order})
 
     def skew(self, skew_ms: float) -> None:
-        """Let its clock be so far ahead of the machine's, or behind it."""
+        """Offset the node's clock from the machine's time; negative means behind."""
         if self._control >= 0:
             self._order({"skew_ms": skew_ms})
 
@@ -362,7 +365,7 @@ class Node(ABC):
             self._ready = None
 
     def describe(self) -> NodeState:
-        """As it is now; a process that ended by itself is seen here."""
+        """Return the node's current state. This also detects a process that has exited."""
         if self.state in ("starting", "running") and self.has_ended:
             self.state = "failed"
         if self.state == "failed" and not self.failure:

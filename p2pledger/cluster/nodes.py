@@ -55,7 +55,7 @@ _NODES_PER_CORE: Final = 8
 
 
 class Nodes:
-    """Empty until ``gather``."""
+    """The nodes of one cluster. It is empty until ``gather``."""
 
     def __init__(
         self,
@@ -87,10 +87,10 @@ class Nodes:
         """The period whose tasks run at their due times: from the last jump without a quorum to the latest jump."""
         self.is_up = False
         self.is_shaped = False
-        """Each has a manifest that says what lies between them."""
+        """Whether the nodes have a network manifest."""
 
     def gather(self, directory: Path, consortium: Consortium) -> None:
-        """The nodes of a directory, of which none runs yet."""
+        """Load the nodes of a directory, without starting them."""
         self.directory, self.consortium = directory, consortium
         self.gather_added()
         if self._index:
@@ -119,7 +119,7 @@ class Nodes:
         return tuple(self._by_name)
 
     def named(self, name: str) -> Node:
-        """InvalidInput, with a suggestion, for a name that none has."""
+        """Return the node of this name. Raises InvalidInput, with a suggestion, for an unknown name."""
         try:
             return self._by_name[name]
         except KeyError:
@@ -145,7 +145,7 @@ class Nodes:
         return external_validators(self.validators(), (node.key for node in self))
 
     def faults_in_force(self) -> tuple[str, ...]:
-        """A sentence each."""
+        """Return a readable sentence for each active fault."""
         paused = [f"pause {node.name}" for node in self if node.is_paused and node.is_running]
         return (*self.faults.sentences(), *paused)
 
@@ -209,7 +209,7 @@ class Nodes:
             )
 
     async def _until_in_vain(self, nodes: Sequence[Node], failed: Collection[str], waiting: trio.CancelScope) -> None:
-        """Ends the wait for nodes that cannot get ready: others may be killed, paused or cut off meanwhile."""
+        """End the wait for nodes that cannot become ready, because others were killed, paused or cut off meanwhile."""
         while True:
             seats = self.validators()
             seated = {node for node in nodes if seats.signer_of(node.key) is not None}
@@ -260,7 +260,7 @@ class Nodes:
         return waits_for(node.name, self.consortium.genesis, absent, validators)
 
     async def follow(self, node: Node) -> None:
-        """Notes when a node gets ready after all, and when it ends by itself: others read the state of the cluster."""
+        """Update the cluster's state file when a node becomes ready late, or exits by itself."""
         failure = None
         try:
             if node.state == "starting" and node.is_running:
@@ -314,7 +314,7 @@ class Nodes:
         return known
 
     async def stop(self) -> None:
-        """All of them, in good order."""
+        """Stop all nodes gracefully."""
         await self._with_all(lambda node: node.stop())
         self._end()
 
@@ -353,7 +353,7 @@ class Nodes:
         self.tell_faults()
 
     def tell_faults(self) -> None:
-        """Every node what concerns it; one that has just started knows of none."""
+        """Send each node its injected faults. A node that has just started knows of none."""
         faults, keys = self.faults, self.keys()
         # A node applies the manifest's cuts itself, but only to the founders.
         manifest = load_manifest(self.directory / NETWORK_FILE) if self.is_shaped and self.added else None
@@ -366,8 +366,9 @@ class Nodes:
         self.save_state()
 
     def save_state(self) -> None:
-        """OSError at the start and at the end. In between a full disk must not end the nodes that still run: what could
-        not be written then comes with the next change."""
+        """Write the cluster's state file. OSError is raised only at the start and the end: a full disk must not stop
+        running nodes, and the next change writes the file again.
+        """
         this = ProcessIdentity.of(os.getpid())
         assert this is not None
         network = self.consortium.genesis.network_id.hex()

@@ -1,4 +1,4 @@
-"""What a fresh ledger needs before anybody can trade: assets, and somebody who holds them.
+"""Builds the transactions that give a new ledger its assets and their first holders.
 
 A genesis has accounts and registers but no assets. These are made by ordinary transactions, signed by whoever keeps
 the register: it defines its assets, then issues units to members. Where two registers keep one instrument, their
@@ -41,7 +41,7 @@ _OPERATION_BYTES: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class AssetPlan:
-    """An asset to be: ``asset`` as people write it. Its issuer follows from ``issuers_of``."""
+    """An asset to define. ``asset`` is its name as users write it; its issuer comes from ``issuers_of``."""
 
     asset: str
     kind: AssetKind
@@ -50,7 +50,9 @@ class AssetPlan:
 
 
 async def carry_out(client: Client, transactions: Sequence[bytes], failure: str, *, timeout_s: float) -> None:
-    """Until all are final. P2PLedgerError ``not_opened``, which says ``failure``, if one was refused."""
+    """Submit transactions and wait until all are final. A refusal raises P2PLedgerError ``not_opened`` with the message
+    ``failure``.
+    """
     for outcome in await client.submit_and_wait(transactions, timeout_s=timeout_s):
         if outcome.code:
             why = f"{sentence_of(outcome.code)} (operation {outcome.operation})"
@@ -147,8 +149,9 @@ def link_transactions(
 
 
 def issuers_of(consortium: Consortium, assets: Iterable[str]) -> dict[str, str]:
-    """asset -> the member who issues it: who keeps its register. A security that several registers keep has one issuer,
-    or it could not cross from one to the other: the keeper of the first of them by its code."""
+    """Return each asset's issuer: the keeper of its register. A security in several registers needs a single issuer to
+    cross between them, which is the keeper of the register with the first code.
+    """
     listed = sorted(assets)
     first: dict[str, str] = {}
     for asset in listed:
@@ -173,7 +176,9 @@ def keeper_of(consortium: Consortium, asset: str) -> str:
 def _signed(
     consortium: Consortium, operations: Iterable[tuple[tuple[str, ...], Operation]], valid_until: int, fee: int | None
 ) -> list[bytes]:
-    """The operations with those who must sign them; who signs alike shares transactions."""
+    """Return signed transactions for (operation, signers) pairs. Operations with the same signers share
+    transactions.
+    """
     by_signers: dict[tuple[str, ...], list[Operation]] = {}
     for signers, operation in operations:
         by_signers.setdefault(tuple(dict.fromkeys(signers)), []).append(operation)

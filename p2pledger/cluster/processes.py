@@ -42,7 +42,7 @@ class NodeProcess(Node):
         self.identity = ProcessIdentity.of(self._process.pid)
 
     async def wait_ended(self) -> None:
-        """Until the process has ended, for whatever reason; at once if there is none."""
+        """Wait until the process has ended, for any reason. Return at once if there is none."""
         if self._process is not None:
             await self._process.wait()
 

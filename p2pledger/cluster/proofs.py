@@ -1,6 +1,6 @@
 """Makes the file that proves a holding (``market/proofs/holding_proof.py``) out of the answers of one node.
 
-Nothing is believed: the file is judged as its receiver will judge it before it is handed out.
+The node is not trusted: the file is verified, as its receiver would verify it, before it is returned.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 __all__ = ["fetch_holding_proof"]
 
 _ATTEMPTS: Final = 100
-"""Most questions until a node has the height that is to be proved."""
+"""The most requests while waiting for a node to reach the height to be proved."""
 _PAUSE_S: Final = 0.05
-"""Pause between two of them."""
+"""The pause between two such requests."""
 
 
 async def fetch_holding_proof(

@@ -36,7 +36,7 @@ _SCHEMA: Final = "p2pledger.validators.proposal/1"
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """Seats from an epoch on, and who has approved them: (key, signature)."""
+    """A proposed validator set, its first epoch, and its approvals as (key, signature)."""
 
     network_id: bytes
     epoch: int
@@ -44,7 +44,7 @@ class Proposal:
     approvals: tuple[tuple[bytes, bytes], ...] = ()
 
     def approved_by(self, keypair: Keypair) -> Self:
-        """With this approval, and without those that were given before the proposal was changed."""
+        """Return the proposal with this approval added, and without approvals of an earlier text."""
         message = approval_message(self.network_id, self.epoch, self.seats)
         return replace(self, approvals=approved_by(keypair, message, self.approvals))
 
@@ -89,7 +89,7 @@ class Proposal:
 def changed(
     seats: Iterable[Validator], add: Sequence[str], remove: Sequence[str], weights: Sequence[str]
 ) -> tuple[Validator, ...]:
-    """The seats (ascending by key) after these changes, written as on the command line. InvalidInput where one is none.
+    """Return the seats, sorted by key, after changes given in command-line syntax. InvalidInput for an invalid one.
 
     ``add``: NAME=KEY or NAME=KEY:WEIGHT; ``remove``: NAME; ``weights``: NAME=WEIGHT.
     """

@@ -1,4 +1,4 @@
-"""How those who keep the registers decide who reads in a network (``market/reading/readers.py``)."""
+"""Builds the votes by which register keepers open or close read access (``market/reading/readers.py``)."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ __all__ = ["decision"]
 
 
 async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) -> list[Operation]:
-    """The operations by which these keepers say that only those entitled are to read, or no longer say it; none where
-    all have said so. They sign it together. InvalidInput for who keeps no register, or whom nobody trusts to say it.
+    """Return the operations by which these keepers vote to restrict read access, or withdraw that vote; none if all
+    have done so. They sign together. Raises InvalidInput for a member that keeps no register or is not trusted to vote.
     """
     listed = {line.account: line for line in (await client.readers()).statement.keepers}
     operations: list[Operation] = []
@@ -40,7 +40,7 @@ async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) ->
 
 
 async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
-    """The first of them who may say whom to trust."""
+    """Return the first of the keepers that may decide whom to trust."""
     roles = {role.value for role in BOOK["trust_issuer"].roles}
     for keeper in keepers:
         if roles & set((await client.party(keeper)).roles):

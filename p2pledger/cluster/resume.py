@@ -39,7 +39,7 @@ def refuse_conflict(
     overrides: Mapping[str, int] | None = None,
     start_ms: int | None = None,
 ) -> None:
-    """What is asked for must be what is there: silently going on with something else helps nobody. BadConfiguration."""
+    """Raise BadConfiguration if the requested settings differ from those of the existing cluster."""
     genesis = there.genesis
 
     def conflict(what: str, *, why: str = "") -> BadConfiguration:

@@ -1,4 +1,4 @@
-"""By which rules a running cluster executes its blocks, and the file by which it leaves the first version."""
+"""Reads a running cluster's rules version, and installs the file that activates the successor of version 1."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class RulesStanding:
     in_force: int
     to_come: tuple[tuple[int, int], ...]
     validators: Validators
-    """Those of the present epoch."""
+    """The validators of the current epoch."""
 
 
 async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
@@ -67,7 +67,7 @@ def _activations_in(directory: Path) -> list[ActivateRules]:
 
 
 def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
-    """Refuses a file that would not count: the next version, an epoch to come, and approvals of a quorum."""
+    """Refuse a rules file unless it names a later version and a future epoch, and a quorum has approved it."""
     if proposal.version <= standing.in_force or proposal.epoch <= standing.epoch:
         raise P2PLedgerError(
             f"version {proposal.version} from epoch {proposal.epoch} on cannot come any more",
@@ -90,7 +90,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
 
 
 def lay_out(proposal: RulesProposal, directory: Path) -> list[str]:
-    """Writes the file into the directory of every node of a cluster that is here; the names of those nodes."""
+    """Write the rules file into the directory of each local node of a cluster, and return those nodes' names."""
     names = []
     for folder in sorted(path for path in (directory / "nodes").iterdir() if path.is_dir()):
         try:

@@ -1,4 +1,4 @@
-"""What all nodes of a cluster have stored: kept under a name, and put back, for all of them together.
+"""Saves and restores the stores of all of a cluster's nodes together, as named snapshots.
 
 A node that goes back in time alone contradicts itself: it votes again where it has voted, and its peers hold blocks
 that it no longer knows. So nothing here keeps or puts back a single node.
@@ -77,10 +77,10 @@ _STAY: Final = (
     *(KEY_FILE, GENESIS_FILE, CONFIG_FILE, NETWORK_FILE),
     *(LOG_FILE, TRACE_FILE, "output.log", "lock", _RESTORING),
 )
-"""Who a node is, and what it says: that does not go back in time. Everything else is what it has stored."""
+"""The files that a restore leaves alone: a node's identity, configuration and logs. All others are its store."""
 _UNNAMED: Final = "~"
 _NEVER_CHANGED: Final = ".snapshot"
-"""Files with this ending are written once: a second name for them is as good as a copy."""
+"""Files with this suffix are immutable, so a hard link serves as a copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +95,7 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """What belongs to the state of a cluster beside the files of its nodes.
+    """A cluster's state apart from its nodes' files.
 
     ``block``: the newest final one, its hash in hexadecimal; ``ahead_ms``: how far all clocks were ahead.
     """
@@ -107,7 +107,7 @@ class World:
 
 
 def unnamed(directory: Path) -> str:
-    """A name that nobody can give: such a snapshot goes with the cluster that took it."""
+    """Return a temporary name that no user can choose. Such a snapshot is deleted when its cluster ends."""
     taken = _names(directory)
     return next(name for name in (f"{_UNNAMED}{number}" for number in count(1)) if name not in taken)
 
@@ -235,7 +235,9 @@ def clear_store(place: Path) -> None:
 
 
 def prepare(directory: Path, nodes: Sequence[str], name: str) -> None:
-    """Lays copies beside the files of the nodes, which may still run. P2PLedgerError ``disk`` if there is no room."""
+    """Copy a snapshot's files next to those of the nodes, which may still run. P2PLedgerError ``disk`` if it is
+    full.
+    """
 
     def copy(node: str) -> None:
         target = _place(directory, node) / _RESTORING
@@ -247,7 +249,7 @@ def prepare(directory: Path, nodes: Sequence[str], name: str) -> None:
 
 
 def put_back(directory: Path, nodes: Sequence[str], name: str) -> None:
-    """Puts what is prepared in the place of everything that the nodes have stored."""
+    """Replace the nodes' stores with the copies from ``prepare``."""
     with _or_as_before(directory, nodes, name):
         files = {node: [*map(str, _stored(_place(directory, node) / _RESTORING))] for node in nodes}
         write_durably(directory / _RESTORING, json.dumps(files).encode())
@@ -255,8 +257,9 @@ def put_back(directory: Path, nodes: Sequence[str], name: str) -> None:
 
 
 def restore_at_rest(directory: Path, name: str) -> None:
-    """Both for a cluster that does not run. DirectoryInUse if it does, InvalidInput if there is no such snapshot or
-    the network has an external validator."""
+    """Restore a snapshot in a stopped cluster. Raises DirectoryInUse if it runs, and InvalidInput if there is no such
+    snapshot or the network has an external validator.
+    """
     lock = DirectoryLock(directory, "a cluster that is put back")
     try:
         _, world = world_of(directory, name)
@@ -282,7 +285,7 @@ def _or_as_before(directory: Path, nodes: Sequence[str], name: str) -> Iterator[
 
 
 def finish(directory: Path, nodes: Sequence[str]) -> None:
-    """Does what is left of a ``put_back``, however far it came; or removes what was only prepared."""
+    """Complete an interrupted ``put_back``, or remove copies that were only prepared."""
     try:
         files = parse_json(read_bounded(directory / _RESTORING))
     except FileNotFoundError:
@@ -328,13 +331,13 @@ def _refused(what: str, where: Path, error: OSError) -> P2PLedgerError:
 
 
 def _for_each(do: Callable[[str], _T], nodes: Sequence[str]) -> list[_T]:
-    """For all nodes at once: most of it is waiting for the disk."""
+    """Run a job for all nodes concurrently, since it mostly waits for the disk."""
     with ThreadPoolExecutor(len(nodes)) as pool:
         return list(pool.map(do, nodes))
 
 
 def _stored(place: Path) -> Iterator[Path]:
-    """The files with what a node has stored, seen from its directory."""
+    """Return the files of a node's store, relative to its directory."""
     for path in place.rglob("*"):
         inside = path.relative_to(place)
         if path.is_file() and not inside.parts[0].startswith(_STAY) and path.suffix != ".partial":
@@ -342,7 +345,7 @@ def _stored(place: Path) -> Iterator[Path]:
 
 
 def _copy(source: Path, target: Path) -> int:
-    """All that is stored there, durably; how many bytes. OSError."""
+    """Copy a node's store durably, and return its size in bytes. Raises OSError."""
     target.mkdir(mode=0o700, parents=True)
     size_bytes = 0
     for path in _stored(source):

@@ -1,4 +1,4 @@
-"""What ``node status`` and ``node invite`` ask of a running network."""
+"""The queries of ``node status`` and ``node invite`` to a running network."""
 
 from __future__ import annotations
 

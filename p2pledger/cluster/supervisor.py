@@ -1,4 +1,4 @@
-"""Lets other terminals talk to the process that runs a cluster: it hears what ``control.py`` sends."""
+"""Serves the requests that other terminals send, through ``control.py``, to the process that runs a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A folder for as long as this process lives, however it ends: it may hold keys."""
+"""A temporary folder that is removed however this process ends, since it may hold keys."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ class TemporaryFolder:
         self._keeper = start_child(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def remove(self) -> None:
-        """Now."""
+        """Remove the folder now."""
         self._keeper.communicate()
 
     def leave(self, *secrets: Path) -> None:
-        """Let it lie for whoever wants to look into it, without these files and folders."""
+        """Keep the folder for inspection, after deleting these files and folders from it."""
         for secret in secrets:
             if secret.is_dir():
                 shutil.rmtree(secret)

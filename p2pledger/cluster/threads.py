@@ -52,7 +52,7 @@ class NodesThread:
             await trio.sleep_forever()
 
     def end(self) -> None:
-        """Nothing is left behind: what still runs is cancelled."""
+        """Cancel all nodes that still run, and end the thread."""
         if self._thread is not None:
             self.call_soon(lambda: self._nursery.cancel_scope.cancel())
             self._thread.join()
@@ -111,7 +111,7 @@ class NodeInThread(Node):
         await self.wait_ended()
 
     def pause(self) -> None:
-        """InvalidInput: a process stands still as a whole."""
+        """Raise InvalidInput: only a whole process can be paused."""
         raise InvalidInput(
             f"{self.name} cannot be paused: it runs in the process of the program",
             hint="Cut it off from the others, or start the cluster with processes=True",
@@ -119,7 +119,7 @@ class NodeInThread(Node):
         )
 
     def resume(self) -> None:
-        """It is never paused."""
+        """Do nothing: a node in a thread is never paused."""
 
     def strike(self) -> None:
         """Drops the node: what it has not stored is lost. But its files and sockets are closed in good order, as no

@@ -11,7 +11,9 @@ from p2pledger.primitives.chain.validators import Validators
 
 
 async def validator_sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
-    """Height, epoch of the next block, [(first epoch, its validators)] from the present one on, keys found guilty."""
+    """Return the height, the next block's epoch, the current and scheduled (first epoch, validators), and the keys that
+    evidence has convicted.
+    """
     async with remote.connect(node=node) as client:
         return await sets_of(client, remote.consortium.genesis)
 

@@ -20,7 +20,7 @@ from p2pledger.primitives.text.dates import time_text
 
 _POLL_S: Final = 0.05
 _MAX_TIME_LOCK_MS: Final = 60_000
-"""Nobody wants to wait for a longer one."""
+"""The longest time lock for which ``enact`` waits."""
 _NO_LIMIT_S: Final = float("inf")
 
 

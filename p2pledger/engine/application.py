@@ -37,7 +37,7 @@ StreamEntry: TypeAlias = tuple[Any, ...]
 
 
 class NoAnswer(Exception):
-    """A query has no answer: a code for programs, a sentence for people."""
+    """Raised when a query has no answer. It carries an error code and a readable message."""
 
     def __init__(self, code: str, sentence: str) -> None:
         super().__init__(sentence)
@@ -45,7 +45,7 @@ class NoAnswer(Exception):
 
 
 class NotEntitled(Exception):
-    """A reader may not read something. The sentence says who, what, why, and who could change it."""
+    """Raised when a reader lacks access. The message names the reader, the data, the reason and who can allow it."""
 
 
 class Effort(Enum):
@@ -114,10 +114,10 @@ class Access(Protocol):
         """Whether it may have whole batches, receipts and snapshots."""
 
     def refusal(self, what: str) -> NotEntitled:
-        """Return the error for something that only a reader of everything gets."""
+        """Return the error for a request that needs full read access."""
 
     def require_table(self, table: int) -> None:
-        """Raise NotEntitled if nobody gets single rows of this table."""
+        """Raise NotEntitled if single rows of this table are never served."""
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
         """Raise NotEntitled unless it may have these proofs: (table, key, the key of the row that the proof shows)."""
@@ -159,7 +159,7 @@ class Application(Protocol[AccessT]):
         """The queries that it answers, beside those of ``network/queries.py``."""
 
     def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
-        """Return the test of callers in a network that is not public. ``serves_parties`` is the node's setting."""
+        """Return the admission check of a network that is not public. ``serves_parties`` is the node's setting."""
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
         """Return hashes of the rows behind the gatekeeper, and behind ``access``. Either is empty if it cannot change.

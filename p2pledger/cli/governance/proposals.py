@@ -228,7 +228,7 @@ def listed(common: Common) -> None:
 
 
 async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
-    """The proposal once it has ended, or governs the next block."""
+    """Wait until the proposal has ended or governs the next block, and return it."""
     import trio
 
     from p2pledger.cli.governance.proposal_text import standing_text
@@ -331,7 +331,7 @@ def _send(
     *,
     accept_risk: bool = False,
 ) -> None:
-    """Signs and sends the operation, and tells where its proposal stands then; or leaves it in a draft."""
+    """Sign and send the operation and print its proposal's status, or write it to a draft."""
 
     import trio
 

@@ -98,7 +98,7 @@ def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
 
 
 async def _keepers_here(remote: Remote, node: str) -> list[str]:
-    """Those who keep a register and whose keys are here. InvalidInput if there is none."""
+    """Return the register keepers whose keys are in the directory. Raises InvalidInput if there is none."""
     from p2pledger.primitives.errors import InvalidInput
 
     async with remote.connect(node=node) as client:
@@ -111,7 +111,7 @@ async def _keepers_here(remote: Remote, node: str) -> list[str]:
 
 
 async def _operations(remote: Remote, node: str, keepers: list[str], closed: bool) -> tuple[list[Operation], list[str]]:
-    """What they have to say, and those of them who have to sign it."""
+    """Return the operations for the keepers' vote, and the keepers that must sign them."""
     from p2pledger.cluster.readers import decision
 
     accounts = {remote.consortium.account(name): name for name in keepers}

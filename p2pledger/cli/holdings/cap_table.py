@@ -45,7 +45,9 @@ def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awa
 
 
 def _read(query: Query, company: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
-    """A date is answered from the journal, which reaches into imported history; else an index answers."""
+    """Read the cap table at a date from the journal, which includes imported history; at other moments from an
+    index.
+    """
     from p2pledger.client.api.client import RequestFailed
     from p2pledger.client.api.index import read_moment
     from p2pledger.services.ocf.replay import replayed
@@ -205,7 +207,7 @@ def records(company: CompanyArgument, query: _Query) -> None:
 
 @list_command
 def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None:
-    """Show a share certificate with all that it comes from, and all that have come from it.
+    """Show a share certificate with all its predecessors and successors.
 
     \b
     Example: p2pledger captable chain "Acme Holdings Limited" OA-7

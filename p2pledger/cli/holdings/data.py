@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["cell_text", "export", "sql"]
 
 _PAGE: Final = 1_000
-"""Rows below one heading."""
+"""The number of rows after which the heading is repeated."""
 
 
 class FileFormat(StrEnum):

@@ -232,7 +232,7 @@ async def _has_books(client: Client) -> bool:
 
 
 async def _settled(client: Client, height: int) -> list[SettledLine]:
-    """All that changed hands by objects of the ledger."""
+    """Return the movements that ledger objects, such as instructions, settled in the block."""
     lines: list[SettledLine] = []
     while True:
         page = (await client.settled(height, skip=len(lines))).statement
@@ -242,7 +242,7 @@ async def _settled(client: Client, height: int) -> list[SettledLine]:
 
 
 def _row_of(operation: Operation, names: Names) -> dict[str, str]:
-    """One operation in the words of a trade table."""
+    """Return one operation as a row of the trade table."""
     from p2pledger.primitives.chain.transactions import (
         Define,
         Issue,
@@ -314,7 +314,7 @@ def _row_of(operation: Operation, names: Names) -> dict[str, str]:
 def _other_row(
     operation: Operation, row: Callable[..., dict[str, str]], name: Callable[[bytes], str]
 ) -> dict[str, str]:
-    """An operation of the market by its form: its first two accounts, its first asset, and the amount beside it."""
+    """Return a market operation's table row from its schema: its first two accounts, first asset and its amount."""
     from p2pledger.primitives.schema.forms import Account, Amount, AssetName, operation_name
 
     def first(kind: type[Any], count: int) -> list[Any]:

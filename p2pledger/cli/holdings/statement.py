@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["statement"]
 
 _PAGE: Final = 1_000
-"""Lines below one heading: so many are in memory at once."""
+"""The number of lines below one heading, and so in memory at once."""
 _TITLES: Final = ("time", "what", "with", "for", "bucket", "amount", "balance")
 _COLUMNS: Final = (
     "account", "asset", "line", "time", "height", "what", "with", "for", "bucket", "amount", "balance", "transaction",
@@ -103,7 +103,7 @@ def _say(who: str, found: AccountStatement) -> None:
 
 
 def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
-    """For people: one table for each asset; a long one has its heading again on each page."""
+    """Print one table for each asset. A long table repeats its heading on each page."""
     lines = groupby(found.lines(), lambda line: (line.account, line.asset))
     place, moved = next(lines, (None, iter(())))
     for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
@@ -155,7 +155,7 @@ def _row(line: Line) -> tuple[str, ...]:
 
 
 def _print_csv(found: AccountStatement, called: dict[bytes, str]) -> None:
-    """For spreadsheets: in each bucket the opening balance and all amounts make the closing one.
+    """Print the statement as CSV. In each bucket, the opening balance plus all amounts equals the closing balance.
 
     An open obligation has no bucket and no amount. Its balance is negative for the debtor.
     """

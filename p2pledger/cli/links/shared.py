@@ -37,7 +37,7 @@ def with_ledgers(
     *,
     needs_all: bool = True,
 ) -> _T:
-    """Without ``needs_all``, the work goes on with the ledgers that answer."""
+    """Run work with connections to the ledgers. Without ``needs_all``, unreachable ledgers are skipped."""
     import trio
 
     from p2pledger.services.relay.linked import connect_linked

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["NetworkOption", "OutOption", "Watched", "folder_of", "read_network", "show", "tell"]
 
 _TITLE_WIDTH = 14
-"""Letters in a line of a column's title: long titles stand in several lines, so that a row fits a terminal."""
+"""The characters per line of a column title. Long titles wrap, so that a row fits a terminal."""
 NetworkOption = Annotated[
     Path | None,
     typer.Option("--network", metavar="FILE", help="A network.toml that sets the links' latency, bandwidth and loss."),
@@ -127,15 +127,15 @@ class Watched:
 
 
 def show(results: Results, as_json: bool) -> None:
-    """The rows of finished results, as ``tell``; SystemExit with 1 where a run was not correct."""
+    """Print finished results as ``tell`` does, and exit with code 1 if a run was not correct."""
     if not tell(results, as_json):
         raise SystemExit(1)
 
 
 def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
-    """The rows of finished results; their page is written. With --json the last line is one object.
+    """Print finished results and write their report page. With --json the last line is one object.
 
-    Whether everything in them is correct: a fast wrong run has failed.
+    Return whether all runs were correct.
     """
     from p2pledger.lab.bench.headings import heading
     from p2pledger.lab.bench.report import write_report

@@ -347,7 +347,7 @@ def campaign(
 
 
 def _tell(progress: Progress) -> None:
-    """One line on a terminal, over and over; elsewhere a line each ten seconds."""
+    """Show progress: on a terminal in one updated line, elsewhere in a new line every ten seconds."""
     minutes, seconds = divmod(round(progress.remaining_s), 60)
     line = (
         f"{progress.done:,} of {counted(progress.total, 'seed')}, {progress.seeds_per_s:,.1f} seeds/s, "

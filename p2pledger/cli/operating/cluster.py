@@ -149,7 +149,7 @@ def up(
 
 @dataclass(frozen=True, slots=True)
 class _Plan:
-    """What is asked for; None or empty where it is left open."""
+    """The requested cluster settings; None or empty if unspecified."""
 
     validators: int | None
     seed: int | None
@@ -168,7 +168,7 @@ class _Plan:
 
     @property
     def market(self) -> dict[str, Any]:
-        """Who takes part, where a scenario says it: arguments of ``Cluster``. InvalidInput."""
+        """Return the ``Cluster`` arguments for a scenario's participants, if it names any. Raises InvalidInput."""
         if not self.scenario:
             return {}
         from p2pledger.lab.demo.play import operation_fields
@@ -360,7 +360,7 @@ def _offset(ahead_ms: int) -> str:
 
 
 def _ending_of(node: NodeState) -> str:
-    """Why a node is dead that nobody looked after."""
+    """Return why a node died while no process supervised it."""
     from p2pledger.cluster.processes import last_error_in
 
     return last_error_in(Path(node.log)) or "it ended with the process that ran the cluster"
@@ -373,7 +373,7 @@ def _word(value: object) -> object:
 
 
 def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict[str, tuple[str, str]]) -> None:
-    """Which nodes failed, which are unhealthy and which do not vote, as long as somebody runs the cluster."""
+    """Warn of failed, unhealthy and non-voting nodes while the cluster is running."""
     from p2pledger.client.access.development import needed_weight
     from p2pledger.cluster.node_health import NO_ANSWER
     from p2pledger.cluster.seats import external_validators
@@ -497,7 +497,7 @@ def advance(
 
 
 def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> None:
-    """Let the process that runs the cluster do something, and show what came of it."""
+    """Send a request to the process that runs the cluster, and print the result."""
     from functools import partial
 
     import trio

@@ -138,8 +138,9 @@ def demo(
 
 
 def _run(work: Callable[[], Awaitable[_T]]) -> _T:
-    """Runs it to its end. Ctrl-C is Trio's business. SIGTERM is ours: shells start jobs in the background with Ctrl-C
-    ignored. SIGHUP is, too: a terminal that is closed must not leave the temporary folder behind."""
+    """Run the demo to its end. Trio handles Ctrl-C. SIGTERM is handled here, because shells start background jobs with
+    Ctrl-C ignored. So is SIGHUP: a closed terminal must not leave the temporary folder behind.
+    """
     import signal
 
     import trio
@@ -215,7 +216,7 @@ def _play(
 
 
 def _report(report: PlayReport, view: View, *, as_json: bool) -> None:
-    """Print a scenario's verdict, and what custody transfer at T+1 takes beside what it measured."""
+    """Print a scenario's verdict, and compare its measured times with custody transfer at T+1."""
     import json
 
     from p2pledger.cli.output import counted

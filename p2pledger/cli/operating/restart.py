@@ -231,7 +231,7 @@ def _hash(text: str, directory: Path) -> bytes | None:
 
 
 def _risks(plan: Plan, genesis: Genesis) -> list[str]:
-    """Repeat the choice, and return what may be lost."""
+    """Repeat the choice of the last block, and return the risks of losing a final block."""
     from p2pledger.cluster.restarting import genesis_before
 
     height = plan.restart.header.height - 1

@@ -126,7 +126,7 @@ def prune_index(
 
 
 def _folders(directory: Path) -> dict[str, Path]:
-    """By name: the nodes of a cluster or an institution, or the one node whose directory this is."""
+    """Return the node directories by name: those of a cluster or an institution, or this single node's."""
     from p2pledger.engine.directory.config import CONFIG_FILE, load_config
 
     found = [*directory.glob(CONFIG_FILE), *sorted(directory.glob(f"nodes/*/{CONFIG_FILE}"))]

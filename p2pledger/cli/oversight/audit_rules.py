@@ -32,7 +32,7 @@ ListOption = Annotated[
 ]
 _STATUSES: Final = ("open", "acknowledged", "cleared")
 _DIGITS: Final = 12
-"""Of an identifier, in a table."""
+"""The number of an identifier's digits that a table shows."""
 
 
 def _opened(path: Path | None, directory: Path, network_id: bytes | None = None) -> closing[ExceptionsList]:

@@ -81,7 +81,7 @@ def trail(
 
 
 def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
-    """The file appears whole, and checked as its receiver will check it, or not at all."""
+    """Write the proof file atomically, after verifying it as its receiver would."""
     from p2pledger.engine.storage.files import sync_directory
     from p2pledger.oversight.reports.period import reading_at
     from p2pledger.oversight.reports.trail.proof import (

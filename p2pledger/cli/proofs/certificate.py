@@ -68,7 +68,7 @@ def read_proof(path: Path) -> bytes:
 
 
 def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
-    """What a file proves. If that is nothing, the reason is told, as ``schema`` with --json, and the exit code is 1."""
+    """Verify a file and return the result. If it is invalid, print why (as ``schema`` with --json) and exit with 1."""
     from p2pledger.primitives.errors import PeerFault
     from p2pledger.primitives.text.saved_text import spoilt
 
@@ -88,7 +88,7 @@ def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: b
 
 
 def check_file(path: Path, genesis_hash: Trusted, *, as_json: bool) -> None:
-    """Prints what a file proves, or the reason why it proves nothing; then the exit code is 1."""
+    """Print what a file proves. If it is invalid, print the reason and exit with code 1."""
     from p2pledger.engine.ledger.finality import check_finality
 
     found = checked(path, lambda data: check_finality(data, genesis_hash), "p2pledger.verify.certificate/1", as_json)

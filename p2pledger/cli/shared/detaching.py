@@ -19,7 +19,7 @@ from p2pledger.primitives.text.parsers import parse_json
 
 
 def start_detached(arguments: Sequence[str], log: Path) -> None:
-    """Run a command with ``--ready-fd`` in a session of its own, and wait for its report. Raise the error in that."""
+    """Run a command with ``--ready-fd`` in its own session and wait for its report. Raise any error that it reports."""
     ready_read, ready_write = os.pipe()
     command = module_command("p2pledger", *arguments, "--ready-fd", str(ready_write))
     process = start_child(command, log, stdin=subprocess.DEVNULL, pass_fds=(ready_write,))

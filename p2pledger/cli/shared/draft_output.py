@@ -26,7 +26,7 @@ DraftOption = Annotated[
 async def write_draft(
     client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
 ) -> Draft:
-    """The draft of these operations, unsigned. Without ``payer`` the first who has to sign pays."""
+    """Write an unsigned draft of these operations. Without ``payer``, the first required signer pays."""
     from p2pledger.client.api.ledger import drafted
 
     draft = await drafted(client, operations, names, payer=payer, max_fee=max_fee)
@@ -35,7 +35,7 @@ async def write_draft(
 
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
-    """What it says, and what comes next."""
+    """Print a draft's contents and the next step."""
     from p2pledger.client.api.drafts import agreed_drafts
 
     body = draft.transaction

@@ -51,7 +51,7 @@ MemoryOption = Annotated[
 
 _CATCH_UP: Final = "Let its node run, and ask again"
 _PATIENCE_S: Final = 10.0
-"""For an index that is starting, or behind its node: whoever has just traded expects to see the trade."""
+"""How long to wait for an index that is starting or lagging, so that a user sees a trade that was just made."""
 
 
 @contextmanager
@@ -111,7 +111,7 @@ def selected(
 
 
 def _asset(books: Books, text: str) -> bytes:
-    """An ISIN or a currency alone will do where only one register has it."""
+    """Resolve an asset's name. An ISIN or a currency alone suffices if only one register has it."""
     from p2pledger.engine.ledger.tables import Asset
     from p2pledger.primitives.names import asset_text, suggestion
 

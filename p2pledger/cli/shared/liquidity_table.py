@@ -16,7 +16,7 @@ __all__ = ["day_text", "venues_text"]
 
 
 def _comparison(ways: Mapping[str, Figures], currency: str, decimals: int, more: Iterable[Sequence[str]]) -> str:
-    """A column for each way, of which the last is T+2, and ``more`` rows below."""
+    """Return a table with one column for each settlement model, T+2 last, and ``more`` rows at the end."""
     last = list(ways.values())[-1]
 
     def whole(units: int) -> str:

@@ -38,9 +38,9 @@ ToOption = Annotated[
 ]
 
 _PAGE: Final = 1_000
-"""Lines of a table below one heading: so many are in memory at once."""
+"""The number of table lines below one heading, and so in memory at once."""
 _PATIENCE_S: Final = 10.0
-"""For an index that is starting, or behind its node."""
+"""How long to wait for an index that is starting or lagging."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,14 +69,14 @@ class Source:
 
     @property
     def about(self) -> dict[str, Any]:
-        """For JSON."""
+        """Return the report's source and period as JSON fields."""
         place = self.read.place
         return {"height": place.height, "time": time_text(place.time_ms), "whole_market": self.read.scope.reads_all}
 
 
 @contextmanager
 def opened(directory: Path, node: str, member: str, first: str, last: str) -> Iterator[Source]:
-    """The files of a node with an index, running or not, as a member may read them, or as the node's operator."""
+    """Open the files of a node with an index, running or not, with a member's or the operator's read access."""
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.remote import load_consortium
     from p2pledger.cluster.index_folder import folder_of

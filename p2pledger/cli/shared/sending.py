@@ -87,26 +87,26 @@ DraftSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json"
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """What became of a transaction; of one that is only simulated, what would become of it."""
+    """The outcome of a transaction, or of its simulation."""
 
     id: bytes
     valid_until: int
     height: int
     code: int
     operation: int
-    """The one that was refused, by its place; ``WHOLE_TRANSACTION`` if it was no single one."""
+    """The index of the refused operation; ``WHOLE_TRANSACTION`` if no single operation was at fault."""
     rule: str
     is_simulated: bool = False
     seconds: float = 0.0
     """From its submission until it was seen final."""
     short: tuple[ShortLine, ...] = ()
-    """Who lacks what, where it was refused for that."""
+    """The shortfalls, if the transaction was refused for insufficient balances."""
     waits_for: tuple[str, ...] = ()
-    """Who or what has yet to act, although it is final."""
+    """The parties or steps for which the effect of the final transaction still waits."""
 
     @property
     def values(self) -> dict[str, Any]:
-        """As data, without the operation."""
+        """Return the outcome as JSON fields, without the operation."""
         from p2pledger.primitives.reasons import Reason, sentence_of
 
         return {
@@ -125,14 +125,15 @@ class Ending:
 
     @property
     def refused_at(self) -> int | None:
-        """The place of the operation that was refused; None if it was no single one, or none."""
+        """The index of the refused operation; None if there was no refusal, or no single operation was at fault."""
         from p2pledger.primitives.reasons import WHOLE_TRANSACTION
 
         return None if self.code == 0 or self.operation == WHOLE_TRANSACTION else self.operation
 
     def tell(self, *, operation: str = "", made: str = "") -> None:
-        """One line of data, and what a refusal means. A transaction with a single ``operation`` is told by its name;
-        ``made`` is the identifier of what it made."""
+        """Print the outcome in one line, and explain a refusal. A transaction with a single ``operation`` is called by
+        that name; ``made`` is the identifier of the object that it created.
+        """
         from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
@@ -153,14 +154,14 @@ class Ending:
 async def finish(
     client: Client, transaction: Transaction, keypairs: Iterable[Keypair], *, simulate: bool, timeout_s: float
 ) -> Ending:
-    """Signs it, sends it and waits until it is final; or only asks. Errors say how to look for it later."""
+    """Sign and send a transaction and wait until it is final, or only simulate it. Errors say how to look it up."""
     return await ended(client, transaction, transaction.sign(keypairs), simulate=simulate, timeout_s=timeout_s)
 
 
 async def ended(
     client: Client, transaction: Transaction, data: bytes, *, simulate: bool = False, timeout_s: float
 ) -> Ending:
-    """The same of ``data``, the transaction as others have signed it."""
+    """Like ``finish``, for ``data``, a transaction that others have already signed."""
     import time
 
     from p2pledger.primitives.errors import P2PLedgerError
@@ -194,7 +195,7 @@ async def ended(
 
 
 async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine, ...]:
-    """Who lacks what for a transaction. Its end is known; that nobody can say this is no reason not to tell it."""
+    """Return the shortfalls of a refused transaction. A failed lookup must not keep its outcome from being reported."""
     from p2pledger.client.api.client import RequestFailed
     from p2pledger.primitives.codec import encode
 
@@ -225,10 +226,10 @@ def send(
     draft: Path | None = None,
     **more: str,
 ) -> None:
-    """Makes one transaction, signs it for these members, sends it and tells its end. The first of them pays the fee.
+    """Build one transaction, sign it for these members, send it and print its outcome. The first member pays the fee.
 
     ``operations`` gets the decimals of ``assets``; ``more`` goes into the JSON object. Exit code 1 if it is refused.
-    ``draft``: the file in which it is left for them to sign, and nothing is sent.
+    ``draft``: a file to which the transaction is written for signing, instead of being sent.
     """
     import trio
 

@@ -93,7 +93,7 @@ PublicQuery = Annotated[Query, Only("directory", "node", "as_json", "at")]
 
 @asynccontextmanager
 async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Questions]:
-    """Who answers about the state at a height, time or day: the node itself about the newest one, else an index.
+    """Choose the source for a query: the node for the newest state, or an index for a height, time or day.
 
     A day ends by the calendar of the register of ``asset``, where the question is about one.
     """
@@ -257,19 +257,19 @@ def day_text(day: int) -> str:
 
 
 def plain_of(item: Any) -> Any:
-    """A statement as JSON wants it: fields by name, bytes in hexadecimal, assets by their names."""
+    """Convert a response to JSON values: fields by name, bytes in hexadecimal, and assets by their names."""
     from p2pledger.primitives.text import display as shown
 
     return shown.plain_of(item)
 
 
 def emit_statement(what: str, answer: Viewed[Any], part: object = None, **more: Any) -> None:
-    """A statement, or a ``part`` of it, as one JSON object, with what else is to be told beside its fields."""
+    """Print a response, or a ``part`` of it, as one JSON object with any additional fields."""
     emit(f"p2pledger.{what}/1", {**state_of(answer), **plain_of(part or answer.statement), **more})
 
 
 def state_of(answer: Viewed[Any]) -> dict[str, Any]:
-    """Which state an answer is about, for JSON; of an earlier one also its time."""
+    """Return the JSON fields that identify an answer's state, including the time of an earlier state."""
     from p2pledger.primitives.text.dates import time_text
 
     told = {"height": answer.height, "state_root": answer.state_root.hex()}

@@ -1,4 +1,6 @@
-"""Says for whom the effect of a final transaction still waits. Its receipt only shows that it was recorded."""
+"""Finds the parties or steps for which a final transaction's effect still waits. Its receipt only shows that it was
+recorded.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.chain.transactions import Operation
 
 _MAX_OPERATIONS: Final = 64
-"""Of one transaction, for which the ledger is asked."""
+"""The most operations of one transaction for which the ledger is queried."""
 
 ALWAYS: Final[Mapping[str, str]] = {
     "place_offer": "a taker: nothing is traded until somebody takes the offer",

@@ -126,7 +126,7 @@ def service(
 
 
 def _terms_in(file: Path) -> Terms:
-    """Those of the one contract in a file. What contradicts in them is named before anybody signs."""
+    """Return the terms of a file's only contract. Contradictions are reported before anybody signs."""
     from p2pledger.market.contracts.checks import faults_of
     from p2pledger.primitives.errors import InvalidInput
 
@@ -325,7 +325,7 @@ def _contracts_of(
 
 
 def _projected(line: ContractLine, assumed: Observed, calendars: dict[str, BusinessDays]) -> list[Event]:
-    """What is still to come of a contract, from the side of ``by``."""
+    """Project a contract's remaining events from the side of ``by``."""
     from dataclasses import replace
 
     from p2pledger.market.contracts.observed import Unplanned

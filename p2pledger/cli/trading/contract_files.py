@@ -412,8 +412,9 @@ def values_of(assume: list[str] | None) -> dict[str, int]:
 def _for_each(
     file: Path, do: Callable[[Filed], None], unread: Callable[[str, InvalidInput], None] | None = None
 ) -> int:
-    """Does something with each contract of a file. One that is wrong is told of and counted, and the others go on; the
-    error of an only one ends the command."""
+    """Apply a function to each contract of a file. An invalid one is reported, counted and skipped, unless it is the
+    only one: then its error ends the command.
+    """
     from p2pledger.engine.storage.files import read_bounded
     from p2pledger.market.contracts.reading import contracts_in, read_contract
     from p2pledger.primitives.errors import InvalidInput
@@ -434,7 +435,7 @@ def _for_each(
 
 
 def sheet_text(terms: Terms) -> str:
-    """The hash of a contract, its terms in both languages, and as they are signed."""
+    """Return a contract's term sheet: its hash, and its terms in both languages and in their signed form."""
     from p2pledger.market.contracts.sheets import sheet_of
 
     lines = list(sheet_of(terms))
@@ -505,7 +506,7 @@ def _print_events(events: Sequence[tuple[str, Event]]) -> None:
 
 
 def print_flows(name: str, terms: Terms, events: Iterable[Event]) -> None:
-    """What happens when, as a table."""
+    """Print a contract's events as a table."""
     from p2pledger.market.contracts.moments import moment_text
     from p2pledger.market.contracts.sheets import amount_text
     from p2pledger.market.contracts.words import CHOICES, EVENTS

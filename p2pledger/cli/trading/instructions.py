@@ -65,7 +65,7 @@ ByOption = Annotated[str, typer.Option("--by", metavar="WHO", help="Only instruc
 
 
 def instruction_table(names: Names, lines: Sequence[ReasonLine]) -> str:
-    """Instructions: where each stands, and why."""
+    """Return a table of instructions with their statuses and reasons."""
     return listing(lines, *instruction_columns(names))
 
 
@@ -94,7 +94,7 @@ async def instruction_pages(
 
 
 def status_text(line: InstructionLine) -> str:
-    """The one of its three statuses that says where it stands."""
+    """Return the most relevant of an instruction's three statuses."""
     if line.processing != "accepted":
         return "lacks legs" if line.processing == "pending" else line.processing
     return line.matching if line.settlement == "pending" else line.settlement

@@ -298,7 +298,7 @@ def _write(data: bytes, out: Path | None) -> None:
 
 
 def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str, acting: _Acting, at: str) -> bytes:
-    """What ``make`` writes for the account of ``who``, about the newest state or an earlier one."""
+    """Return the message that ``make`` writes for the account of ``who``, from the newest or an earlier state."""
     import trio
 
     from p2pledger.client.access.remote import Remote

@@ -78,7 +78,7 @@ def breaks(
 
 
 def break_table(lines: Sequence[BreakLine]) -> str:
-    """Each mirror that does not agree, with both totals and since when."""
+    """Return a table of the mirrors with a break, with both totals and the start of the break."""
     return listing(lines, *_break_columns())
 
 

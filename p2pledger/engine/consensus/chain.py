@@ -92,23 +92,23 @@ _SENDER_BYTES: Final = 4_194_304
 _SIDE_BLOCKS: Final = 1_024
 """Blocks in the tree that are not on the head's chain; twice as many if others wait for them."""
 _ALIKE: Final = 2
-"""Blocks of one key in one slot that are taken unasked: two are evidence already."""
+"""Unrequested blocks accepted from one key for one slot. Two are enough as evidence of equivocation."""
 _MOST_ALIKE: Final = 16
-"""Blocks of one key in one slot that are held at all, beside those on which others stand."""
+"""The most blocks held from one key for one slot, not counting those with children."""
 _REFUSED: Final = 4_096
 _ASK_AGAIN_LEAST_MS: Final = 1_000
 _MOST_DOUBLINGS: Final = 7
 _MOST_ASKED: Final = 10
-"""So often an ancestor is asked for, over some minutes, before those who need it are dropped."""
+"""Requests for a missing ancestor, over some minutes, before its orphans are dropped."""
 _ASKED_AT_ONCE: Final = 16
 """Ancestors that one peer is asked for at once."""
 _LOOK_MS: Final = 1_000
-"""So long all orphans may wait to be looked at, if there are many and few of them are new."""
+"""The longest delay between scans of the orphans, when there are many and few are new."""
 _FEW: Final = 64
 _FEW_NEW: Final = 16
 """Many orphans: more than ``_FEW``. Few new ones: less than one in ``_FEW_NEW``."""
 _WEIGHED_AT_ONCE: Final = 16
-"""Chains below the last final block that are weighed in one look."""
+"""The most rival chains, forking below the last final block, that one scan weighs."""
 _MAX_DEFERRAL_MS: Final = 30_000
 """The longest wait for progress of our own chain before a stronger rival stops the node."""
 _WARNING_INTERVAL_MS: Final = 60_000
@@ -127,7 +127,7 @@ class _Deferral:
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """What an engine starts from: the last final block, and what the disk remembers beyond it.
+    """The engine's initial state: the last final block, and the records stored after it.
 
     ``promises`` are this producer's own and must be complete: one that may have lost some must start with
     ``may_produce=False``. ``blocks`` stand above the final one, in any order. ``past`` are final blocks below it,
@@ -141,12 +141,12 @@ class Recovered:
 
     @classmethod
     def at_genesis(cls, genesis: Block) -> Recovered:
-        """A network's first start."""
+        """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
 
     @classmethod
     def of(cls, final: BlockRef, records: Iterable[Record]) -> Recovered:
-        """From the records of earlier ``Persist`` effects, in any order; records of other kinds are passed over."""
+        """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
         promises: list[Promise] = []
         blocks: dict[bytes, Block] = {}
         for record in records:
@@ -194,7 +194,7 @@ class ChainEngine(Engine):
         self._out: list[Effect] = []
         self._timer_at_ms: int | None = None
         self.counters: Counter[str] = Counter()
-        """What was ignored, by reason."""
+        """Counts of ignored inputs, by reason."""
 
         final = recovered.final
         self._start = final
@@ -215,7 +215,7 @@ class ChainEngine(Engine):
         self._orphans = Orphans(_ORPHAN_BYTES, _SENDER_BYTES)
         """Blocks without a place in the tree yet, whose seals are good."""
         self._early: set[bytes] = set()
-        """Orphans for whose slot it is too early."""
+        """Orphans whose slot has not begun yet."""
         self._refused: OrderedDict[bytes, str] = OrderedDict()
         self._wanted_ms: dict[bytes, int] = {}
         """Missing ancestors, and when they will be asked for again."""
@@ -224,7 +224,7 @@ class ChainEngine(Engine):
         self._look_for_missing = False
         self._look_for_rivals = False
         self._strays = 0
-        """Orphans that came since all of them were looked at, which was at ``_looked_ms``."""
+        """The number of orphans received since the last full scan, at ``_looked_ms``."""
         self._looked_ms = 0
         self._weighed: dict[bytes, list[bytes]] = {}
         """Rivals that were found lighter: the lowest block of each, and all its blocks."""
@@ -290,21 +290,21 @@ class ChainEngine(Engine):
         return len(self._tree) + len(self._orphans)
 
     def knows(self, name: bytes) -> bool:
-        """Whether this block is held, final as far as is remembered, or refused: it needs not be shown again."""
+        """Return whether the block is held, recently final or rejected, so that it need not be sent again."""
         return name in self._tree or name in self._orphans or name in self._past or name in self._refused
 
     def builders(self, name: bytes) -> Iterator[bytes]:
-        """Who has sealed what waits for this block and for those on it: keys, from below, the same ones again."""
+        """Return the producers' keys of this block's waiting descendants, lowest first. A key may repeat."""
         return (orphan.block.header.proposer for orphan in self._orphans.descendants(name))
 
     def newest_blocks(self) -> tuple[Block, ...]:
-        """What tells a peer that connects where this engine is."""
+        """Return the blocks that show a newly connected peer this engine's position."""
         return () if self._head.block is None else (self._head.block,)
 
     # --- the two doors ----------------------------------------------------------------------------------------------
 
     def start(self, now_ms: int) -> Sequence[Effect]:
-        """Judges again what the disk remembers, and goes on from there."""
+        """Validate the recovered blocks again, and resume from them."""
         self._now_ms = now_ms
         self._execute_root()
         blocks, self._recovered_blocks = self._recovered_blocks, ()
@@ -312,7 +312,7 @@ class ChainEngine(Engine):
         return self._finish()
 
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
-        """One input, at one time. Effects must be obeyed in order."""
+        """Process one input at the given time. The returned effects must be executed in order."""
         self._now_ms = max(now_ms, self._now_ms)
         if isinstance(event, BlockArrived):
             self._on_blocks((event.block,), event.sender)
@@ -355,7 +355,7 @@ class ChainEngine(Engine):
     # --- form and place ---------------------------------------------------------------------------------------------
 
     def _on_blocks(self, blocks: Sequence[Block], sender: bytes) -> None:
-        """Form first, which is cheap; then all seals at once; then each to its place, parents first."""
+        """Check the blocks' format first, which is cheap, then all seals in one batch. Admit them parents first."""
         good: list[Block] = []
         for block in {block.id: block for block in blocks}.values():
             if self.knows(block.id):
@@ -391,7 +391,7 @@ class ChainEngine(Engine):
         return len(self._sealed_by.get((block.header.proposer, block.header.view), ())) >= _ALIKE
 
     def _form_fault(self, block: Block) -> str | None:
-        """What can be said without a parent."""
+        """Return a fault that can be detected without the parent block, or None."""
         header = block.header
         if not may_exist(header.protocol_version):
             return "unknown_version"
@@ -424,7 +424,7 @@ class ChainEngine(Engine):
                 self._refused.popitem(last=False)
 
     def _admit(self, queue: deque[Orphan]) -> None:
-        """Blocks of good form to their places: into the tree, or among the orphans until a parent is there."""
+        """Add well-formed blocks to the tree, or to the orphans until their parent is available."""
         planted: list[TreeBlock] = []
         while queue:
             orphan = queue.popleft()
@@ -507,7 +507,7 @@ class ChainEngine(Engine):
         return node
 
     def _look_for_evidence(self, node: TreeBlock) -> None:
-        """Two blocks of a key in one slot, or two that confirm the same height: one pair for each key is enough."""
+        """Report equivocation: two blocks of a key in one slot, or confirming one height. One pair per key suffices."""
         key = node.ref.proposer
         if not self._rule.ranged or key in self._accused or node.block is None:
             return
@@ -527,9 +527,9 @@ class ChainEngine(Engine):
                 return
 
     def _prune_alike(self, newest: TreeBlock) -> None:
-        """Too many blocks of one key for one slot, each with somebody waiting for it, which costs nothing to arrange.
+        """Limit the blocks of one key for one slot. An attacker can cheaply give each of them a waiting child.
 
-        Whoever has shown most of them loses its oldest: so a flood does not wash away the one that others build on.
+        The peer that sent the most loses its oldest, so a flood cannot evict the block that others build on.
         """
         alike = self._sealed_by.get((newest.ref.proposer, newest.ref.view), []) if self._rule.slotted else []
         idle = [node for node in alike if not node.children and node is not self._head]
@@ -540,7 +540,7 @@ class ChainEngine(Engine):
             self._fell(next(node for node in idle if node.sender == most))
 
     def _prune_side_branches(self, newest: TreeBlock) -> None:
-        """Too many blocks beside the head's chain: the weakest leaf goes. It can be had again if it ever wins.
+        """Evict the weakest leaf while there are too many side blocks. It can be fetched again if it ever wins.
 
         A leaf that would win, or with children among the orphans, may be the tip of a long branch that is coming in,
         so it is spared. A child is easily made up, though: beyond twice the bound the shortest branch goes, of equally
@@ -561,7 +561,7 @@ class ChainEngine(Engine):
             self._fell(min(leaves, key=lambda node: (self._own_length(node, on_chain), node.order)))
 
     def _own_length(self, leaf: TreeBlock, on_chain: Set[bytes]) -> int:
-        """How many blocks of its chain carry this leaf and no other."""
+        """Return the number of blocks that belong to this leaf's branch alone."""
         length, node = 1, leaf.parent
         while node is not None and len(node.children) == 1 and node.ref.id not in on_chain:
             length, node = length + 1, node.parent
@@ -622,7 +622,7 @@ class ChainEngine(Engine):
     # --- fork choice ------------------------------------------------------------------------------------------------
 
     def _rank(self, node: TreeBlock) -> tuple[int, int]:
-        """What is compared, greater is better; the justified height is the same for all where there is none."""
+        """Return the fork-choice key; greater is better. Without confirmations, all justified heights are equal."""
         return node.tally.justified if self._rule.ranged else 0, node.ref.weight
 
     def _choose(self, node: TreeBlock) -> None:
@@ -673,7 +673,7 @@ class ChainEngine(Engine):
             self._take_root(node)
 
     def _take_root(self, root: TreeBlock) -> None:
-        """The tree begins at a new final block; all that does not stand on it goes."""
+        """Make a new final block the root of the tree, and drop all blocks that do not descend from it."""
         for node in reversed([each for each in self._chain(root) if each is not self._root]):
             self._past[node.ref.id] = Past(node.ref, node.note)
         while len(self._past) > FORK_HORIZON:
@@ -726,7 +726,7 @@ class ChainEngine(Engine):
                 self._ranges_of[node.ref.proposer] = ranges
 
     def _on_final_reached(self, ref: BlockRef) -> None:
-        """A node that catches up gets final blocks in pieces. What leaves them out is dropped."""
+        """Advance to a final block that the node got by syncing, and drop the blocks that conflict with it."""
         if ref.height <= self._root.ref.height:
             return
         node = self._tree.get(ref.id)
@@ -752,7 +752,7 @@ class ChainEngine(Engine):
     # --- ancestors and rivals ---------------------------------------------------------------------------------------
 
     def _may_look(self) -> bool:
-        """Whether to go through all orphans now: their number times as often as they are looked at must not explode."""
+        """Return whether to scan all orphans now. Scans are throttled to bound their total cost."""
         if not (self._look_for_missing or self._look_for_rivals):
             return False
         are_many = len(self._orphans) > max(_FEW, self._strays * _FEW_NEW)
@@ -762,7 +762,7 @@ class ChainEngine(Engine):
         return True
 
     def _seek_ancestors(self, may_look: bool) -> None:
-        """Asks for the parents that nobody here has, each from somebody whose block needs it; again after a while."""
+        """Request each missing parent from a peer that sent its child, and retry after a pause."""
         if may_look and self._look_for_missing:
             self._look_for_missing = False
             parents = self._orphans.parents()
@@ -798,14 +798,14 @@ class ChainEngine(Engine):
                 self._look_for_missing = True  # It has its turn with the next look.
 
     def _drop_orphans_on(self, parent: bytes) -> None:
-        """Nobody has their ancestor. If it is there after all, they will be shown again."""
+        """Drop the orphans whose ancestor no peer has supplied. If it exists, they will be announced again."""
         for orphan in list(self._orphans.descendants(parent)):
             self._orphans.pop(orphan.block.id)
             self.counters["orphan_dropped"] += 1
         del self._wanted_ms[parent], self._wanted_times[parent]
 
     def _judge_rivals(self) -> None:
-        """Orphans that stand on a final block below the last one: a chain that we shall not follow. Should we have?
+        """Check whether an orphan chain that forks below the last final block should have won.
 
         A chain that was found weaker is weighed again only when it grows. Rivals take turns, so
         that made-up ones cannot keep a real one waiting; of new ones the largest come first.
@@ -944,7 +944,7 @@ class ChainEngine(Engine):
             self._seal(self._producer, self._producer.found(done, self._head))
 
     def _seal(self, producer: Producer, block: Block | None) -> None:
-        """Signs an own block, binds itself on disk, and lets it go."""
+        """Sign this node's block, persist its promise, and publish the block."""
         if block is None:
             return
         parent, header = self._tree[block.header.parent], block.header
@@ -977,7 +977,7 @@ class ChainEngine(Engine):
     # --- clocks -----------------------------------------------------------------------------------------------------
 
     def _admit_early(self) -> None:
-        """Blocks whose slot has come."""
+        """Admit the early blocks whose slot has begun."""
         due = [name for name in self._early if name not in self._orphans or self._is_due(name)]
         self._early.difference_update(due)
         self._admit(deque(self._orphans.pop(name) for name in sorted(due) if name in self._orphans))

@@ -76,11 +76,11 @@ class Tally:
 
     @classmethod
     def at(cls, final: int) -> Tally:
-        """Of a chain whose last block, at this height, is final."""
+        """Return the tally of a chain whose last block, at this height, is final."""
         return cls(final, final, {})
 
     def extended(self, height: int, key: bytes, confirm_from: int, members: Members) -> Tally:
-        """With the block of ``key`` at ``height``, one above, which confirms ``confirm_from .. height``."""
+        """Return the tally after the next block, by ``key`` at ``height``, confirming ``confirm_from .. height``."""
         tally = self
         if not tally.sets or tally.sets[-1][1] != members:
             tally = replace(tally, sets=(*tally.sets, (height, members)))
@@ -94,7 +94,7 @@ class Tally:
         return tally._justify(height)._finalise()
 
     def _justify(self, height: int) -> Tally:
-        """With the highest block that is justified now, if it is higher than the one before.
+        """Return the tally with the highest newly justified block, if there is one.
 
         Support changes only where a range ends or a set comes into force.
         """

@@ -39,7 +39,7 @@ _SLOTS_SEARCHED: Final = 4_096
 
 
 def commitment_to(secret: bytes) -> bytes:
-    """What a delegate publishes two rounds before the 32 bytes of its secret."""
+    """Return the commitment that a delegate publishes two rounds before it reveals its 32-byte secret."""
     return tagged_hash(COMMITMENT_TAG, secret)
 
 
@@ -85,7 +85,9 @@ class DposRule:
         return None if 1 <= proof.confirm_from <= header.height + 1 else "bad_confirm_range"
 
     def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
-        """``wrong_order``, ``wrong_proposer``, ``reveal_missing``, ``reveal_not_due``, ``bad_reveal``, or 1."""
+        """Return weight 1, or a fault: ``wrong_order``, ``wrong_proposer``, ``reveal_missing``, ``reveal_not_due`` or
+        ``bad_reveal``.
+        """
         assert isinstance(standing, DposStanding)
         if standing.producer(header.view) != header.proposer:
             return "wrong_order" if header.proposer in standing.delegates else "wrong_proposer"
@@ -134,7 +136,7 @@ class DposRule:
         return tagged_hash(COMMITMENT_TAG, keypair.seed + self._network_id + slot.to_bytes(8, "big"))
 
     def _opened(self, due: bytes, slot: int, keypair: Keypair) -> bytes:
-        """The secret behind a commitment of this key; none if it was not made here (the slot is then in vain)."""
+        """Return the secret of this key's commitment. Without one, as when it was made elsewhere, the slot is lost."""
         for earlier in range(slot - 1, max(-1, slot - 1 - _SLOTS_SEARCHED), -1):
             secret = self._secret(earlier, keypair)
             if commitment_to(secret) == due:

@@ -16,7 +16,7 @@ __all__ = ["Ask", "DposStanding", "PoaStanding", "PosStanding", "PowStanding", "
 
 @dataclass(frozen=True, slots=True)
 class Stake:
-    """A stake row: so many units since that height, producing with that key (32 bytes)."""
+    """A stake row: its amount, the height since which it has aged, and its producer key (32 bytes)."""
 
     amount: int
     since_height: int
@@ -68,4 +68,4 @@ class PoaStanding:
 
 Standing = PowStanding | PosStanding | DposStanding | PoaStanding
 Ask = Callable[[bytes], Standing | None]
-"""The standing after an executed block, by its id; None: not executed (yet), or not known any more."""
+"""Returns the eligible producers after a block, by block id; None if the block is not executed or is forgotten."""

@@ -1,4 +1,4 @@
-"""What every consensus engine looks like from outside: inputs in, effects out, nothing else.
+"""The interface of every consensus engine: it takes inputs and returns effects.
 
 An engine never reads a clock, never touches a disk or a socket, and never sees a transaction or an account. It is told
 the time and what happened; it answers with effects **in the order in which they must be obeyed**: a vote is persisted
@@ -78,7 +78,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class BlockRef:
-    """What an engine knows of a block. ``view`` is a slot in the chain family; ``weight`` its fork-choice weight."""
+    """An engine's reference to a block. ``view`` is a slot in the chain family; ``weight`` its fork-choice weight."""
 
     id: bytes
     parent: bytes
@@ -107,7 +107,7 @@ class Proposal:
 
 @dataclass(frozen=True, slots=True)
 class Input:
-    """Base of what an engine is told."""
+    """Base class of an engine's inputs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,14 +178,14 @@ class Built(Input):
 
 @dataclass(frozen=True, slots=True)
 class Executed(Input):
-    """The node has executed this block: who may build on it can now be asked. (Chain family.)"""
+    """The node has executed this block, so the engine may ask who can build on it. (Chain family.)"""
 
     block: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class WorkDone(Input):
-    """What a slice of search (``Work``) has found: a nonce, or None. (Proof of work.)"""
+    """The result of a ``Work`` request: a nonce, or None. (Proof of work.)"""
 
     view: int
     nonce: int | None
@@ -193,7 +193,7 @@ class WorkDone(Input):
 
 @dataclass(frozen=True, slots=True)
 class FinalReached(Input):
-    """The node has got to this final block, perhaps by another way than the engine: what lies below is not needed."""
+    """The node has reached this final block, possibly by syncing. The engine can discard everything below it."""
 
     block: BlockRef
 
@@ -213,26 +213,26 @@ class TimerFired(Input):
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """Base of what an engine asks for."""
+    """Base class of an engine's effects."""
 
 
 @dataclass(frozen=True, slots=True)
 class Persist(Effect):
-    """Records to keep, in order; an own vote, with all before it, durable before any later effect leaves the node."""
+    """Store these records in order. An own vote and all earlier records must be durable before any later send."""
 
     records: tuple[Record, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Broadcast(Effect):
-    """To all other validators. Idempotent: a receiver that knows it already ignores it."""
+    """Send a message to all other validators. Receivers ignore duplicates."""
 
     message: Proposal | Vote | Certificate
 
 
 @dataclass(frozen=True, slots=True)
 class Send(Effect):
-    """To one peer, by node key."""
+    """Send a message to one peer, by node key."""
 
     to: bytes
     message: Proposal | Vote | Certificate
@@ -268,7 +268,7 @@ class Check(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Build(Effect):
-    """``proof`` goes into the header as it is. A new ``Build`` replaces one that was not answered.
+    """Ask the node for a block. ``proof`` is copied into the header. A new ``Build`` replaces an unanswered one.
 
     ``closing``: the parent ends an epoch and is not final yet; the block must be empty (simplex). ``time_ms`` is the
     block's time where the engine decides it (0: the node's clock, after the parent's time).
@@ -322,7 +322,7 @@ class EpochEnded(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Announce(Effect):
-    """To all peers: a block of one's own, or one that has become the head. (Chain family.)"""
+    """Send a block to all peers: this node's own, or a new head. (Chain family.)"""
 
     block: Block
 
@@ -336,9 +336,9 @@ class Accepted(Effect):
 
 @dataclass(frozen=True, slots=True)
 class LetGo(Effect):
-    """These blocks, none of them final, are not held any more, and nobody waits for a word about them.
+    """The engine has dropped these non-final blocks, and needs no verdict on them.
 
-    What hangs on them may go. They may come again, and are judged anew then. (Chain family.)
+    Their dependent data may be freed. If they arrive again they are validated again. (Chain family.)
     """
 
     blocks: tuple[bytes, ...]
@@ -366,7 +366,7 @@ class WantBranch(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Work(Effect):
-    """A slice of search: nonces ``start .. start + count - 1`` behind ``prefix``, against ``target``.
+    """Try the nonces ``start .. start + count - 1``, appended to ``prefix``, against ``target``.
 
     A new one replaces one that was not answered. (Proof of work.)
     """
@@ -436,9 +436,9 @@ class Engine(Protocol):
         ...
 
     def start(self, now_ms: int) -> Sequence[Effect]:
-        """Once, after construction (from genesis or from what the disk remembers)."""
+        """Start the engine. Call it once after construction, from the genesis or from recovered records."""
         ...
 
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
-        """One input, at one time."""
+        """Process one input at the given time, and return its effects."""
         ...

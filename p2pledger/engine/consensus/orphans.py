@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.blocks import Block
 __all__ = ["Orphan", "Orphans"]
 
 _HEADER_BYTES: Final = 1_024
-"""What a block without digests takes in memory, about."""
+"""The approximate memory of a block, without its digests."""
 _DIGEST_BYTES: Final = 80
 
 
@@ -83,7 +83,7 @@ class Orphans:
         return orphan
 
     def children(self, parent: bytes) -> list[Orphan]:
-        """Those that wait for this block, in the order in which they came."""
+        """Return the orphans whose parent is this block, in order of arrival."""
         return [self._held[name] for name in self._by_parent.get(parent, ())]
 
     def descendants(self, parent: bytes) -> Iterator[Orphan]:
@@ -95,7 +95,7 @@ class Orphans:
                 waiting.append(orphan.block.id)
 
     def parents(self) -> list[bytes]:
-        """All that somebody waits for; some of them may be held here too."""
+        """Return the ids of all orphans' parents. Some of these may be orphans too."""
         return list(self._by_parent)
 
     def drop_up_to(self, height: int) -> None:

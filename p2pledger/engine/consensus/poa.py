@@ -45,7 +45,7 @@ def _read(proof: bytes) -> int:
 
 
 class PoaRule:
-    """``Rule`` for proof of authority. ``first`` are the authorities of the genesis: it tells removed from strange."""
+    """``Rule`` for proof of authority. ``first``, the genesis authorities, tells removed keys from unknown ones."""
 
     slotted = True
     ranged = True
@@ -63,7 +63,9 @@ class PoaRule:
         return None if 1 <= confirm_from <= header.height + 1 else "bad_confirm_range"
 
     def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
-        """``removed_authority``, ``wrong_proposer``, ``twice_out_of_turn``, ``wrong_order``, ``bad_confirm_range``."""
+        """Return the block's weight, or a fault: ``removed_authority``, ``wrong_proposer``, ``twice_out_of_turn``,
+        ``wrong_order`` or ``bad_confirm_range``.
+        """
         assert isinstance(standing, PoaStanding)
         if standing.validators.signer_of(header.proposer) is None:
             return "wrong_proposer" if self._first.signer_of(header.proposer) is None else "removed_authority"
@@ -77,7 +79,7 @@ class PoaRule:
         return _OUT_OF_TURN if _read(header.proof) == header.height + 1 else "bad_confirm_range"
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
-        """In ``slot`` if there is time, in turn or after the pause."""
+        """Return the key's first turn from ``slot`` on: at the slot's start if in turn, else after its pause."""
         assert isinstance(standing, PoaStanding)
         if standing.validators.signer_of(key) is None:
             return None
@@ -91,7 +93,7 @@ class PoaRule:
         return poa_proof(confirm_from)
 
     def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
-        """Only in turn."""
+        """Return whether the block is in turn. Only such blocks confirm."""
         assert isinstance(standing, PoaStanding)
         return self._distance(standing, key, turn.slot) == 0
 
@@ -112,7 +114,7 @@ class PoaRule:
         return 0
 
     def _distance(self, standing: PoaStanding, key: bytes, slot: int) -> int:
-        """How many turns after the one whose slot it is the authority comes."""
+        """Return how many places after the slot's owner the authority comes in the rotation."""
         signer = standing.validators.signer_of(key)
         assert signer is not None
         return (signer - standing.validators.leader(slot)) % len(standing.validators)

@@ -1,4 +1,4 @@
-"""Proof of stake by coin-age: stake that has rested long wins, and rests anew.
+"""Proof of stake by coin-age: older stake is more likely to win a slot, and winning resets its age.
 
 S. King and S. Nadal, "PPCoin: Peer-to-Peer Crypto-Currency with Proof-of-Stake", 2012. The *coin-age* of a stake row is
 its amount times the heights since it was made or last won, capped (hoarding beyond ``coin_age_cap`` heights gains
@@ -42,7 +42,7 @@ __all__ = ["PosRule", "coin_age", "kernel", "kernel_wins", "next_modifier"]
 _MAX_TARGET: Final = (1 << 256) - 1
 _SLOTS_SEARCHED: Final = 16
 _EASIER: Final = 2
-"""How much easier than at the fork lots may be on a rival chain."""
+"""The factor by which a rival chain's target may be easier than the target at the fork."""
 
 
 class _Step(NamedTuple):
@@ -56,12 +56,12 @@ class _Step(NamedTuple):
 
 
 def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
-    """The lot (32 bytes) of a stake row in a slot."""
+    """Return the lottery draw (32 bytes) of a stake row in a slot."""
     return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
 
 
 def coin_age(stake: Stake, height: int, cap: int) -> int:
-    """What a row has gathered when the block at ``height`` is made: amount times heights, at most ``cap`` of them."""
+    """Return a row's coin-age at ``height``: its amount times its age in blocks, which is capped at ``cap``."""
     return stake.amount * min(max(0, height - stake.since_height), cap)
 
 
@@ -89,7 +89,9 @@ class PosRule:
         return None if len(header.proof) == 32 else "malformed_proof"
 
     def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
-        """``unknown_stake``, ``wrong_proposer``, ``no_coin_age``, ``bad_stake_proof``, or the coin-age consumed."""
+        """Return the coin-age consumed, or a fault: ``unknown_stake``, ``wrong_proposer``, ``no_coin_age`` or
+        ``bad_stake_proof``.
+        """
         assert isinstance(standing, PosStanding)
         stake = standing.stake(header.proof)
         if stake is None:
@@ -103,7 +105,7 @@ class PosRule:
         return age if kernel_wins(lot, standing.base_target, age) else "bad_stake_proof"
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
-        """The first slot soon in which one of the key's rows wins; of several rows the oldest in coin-age."""
+        """Return the first upcoming slot that one of the key's rows wins, using the row with the most coin-age."""
         assert isinstance(standing, PosStanding)
         rows = [
             (coin_age(stake, parent.height + 1, standing.coin_age_cap), stake_id)

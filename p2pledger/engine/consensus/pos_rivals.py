@@ -28,7 +28,7 @@ _FALSE_STOP_CHANCE: Final = 2.0**-30
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Of a final block: what its successors' lots hashed, and the row that made it, as it was before."""
+    """Data kept for a final block: the parameters of later draws, and the producer's stake row before the block."""
 
     base_target: int
     modifier: bytes

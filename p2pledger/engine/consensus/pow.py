@@ -40,7 +40,7 @@ def work_hash(header: Header) -> int:
 
 
 def search_prefix(header: Header) -> bytes:
-    """What stands before the nonce in a header's canonical bytes. The proof must have the length of a nonce."""
+    """Return the header's canonical bytes before the nonce. The proof must have the length of a nonce."""
     assert len(header.proof) == NONCE_BYTES, "a template without a place for the nonce"
     return header.encode()[:-NONCE_BYTES]
 
@@ -64,16 +64,16 @@ class PowRule:
         return None if len(header.proof) == NONCE_BYTES else "malformed_proof"
 
     def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
-        """``not_enough_work``, or the weight of the target that was met."""
+        """Return the weight of the target that was met, or ``not_enough_work``."""
         assert isinstance(standing, PowStanding)
         return weight_of_target(standing.target) if work_hash(header) <= standing.target else "not_enough_work"
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
-        """At once: everybody may search."""
+        """Return an immediate turn: any key may mine at any time."""
         return Turn(parent.height + 1, now_ms, bytes(NONCE_BYTES))
 
     def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
-        """Room for a nonce, to be searched for."""
+        """Return a placeholder for the nonce."""
         return turn.proof
 
     def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Own blocks of the chain family: when to ask the node for one, when it is ready for its seal, and what that binds to.
+"""Block production in the chain family: when to request a block, when to seal it, and what a seal promises.
 
 Each block is asked for on the head, and is of no use on anything else:
 
@@ -49,7 +49,7 @@ class _Search:
 
 
 class Producer:
-    """One key's turns. Effects go into ``out``, and what came too late is counted in ``counters``: the engine's."""
+    """Produces the blocks of one key. It shares the engine's ``out`` for effects and ``counters`` for late inputs."""
 
     def __init__(
         self,
@@ -64,17 +64,17 @@ class Producer:
     ) -> None:
         self.keypair = keypair
         self.promise = promise
-        """What this key has bound itself to so far."""
+        """The promises that this key has made so far."""
         self._rule = rule
         self._clock = clock
         self._ask = ask
         self._out = out
         self._counters = counters
         self._build: Build | None = None
-        """Asked for and not answered."""
+        """The pending request for a block."""
         self._turn: Turn | None = None
         self._turn_found: tuple[bytes, int] | None = None
-        """For which head and from which slot on ``_turn`` was looked for."""
+        """The head and the first slot for which ``_turn`` was computed."""
         self._declined: tuple[bytes, int] | None = None
         """The head and the slot for which there is no block to be had."""
         self._search: _Search | None = None
@@ -83,7 +83,7 @@ class Producer:
     # --- asking -----------------------------------------------------------------------------------------------------
 
     def rest(self) -> None:
-        """There is nothing to do."""
+        """Stop producing while there is no work."""
         self._build = None
 
     def work_changed(self) -> None:
@@ -92,11 +92,11 @@ class Producer:
         self._renew = True
 
     def decline(self, parent: bytes, view: int) -> None:
-        """The block for this head and slot was not right: no other one is asked for."""
+        """Give up this head and slot after their block was invalid."""
         self._declined = (parent, view)
 
     def look(self, head: TreeBlock, final_height: int, standing: Standing, now_ms: int) -> int | None:
-        """Ask for a block if it is this key's turn. When to look again; None if something else will happen."""
+        """Request a block if it is this key's turn. Return when to check again, or None to wait for an event."""
         if not self._rule.slotted:
             self._renew_search(head, standing, now_ms)
             return None
@@ -122,7 +122,7 @@ class Producer:
         self._out.append(self._build)
 
     def take(self, built: Built, head: TreeBlock, now_ms: int) -> Block | None:
-        """The node's answer. The block, if it is to be sealed now."""
+        """Handle the node's answer to ``Build``. Return the block if it should be sealed now."""
         asked = self._build
         if asked is None or built.view != asked.view:
             self._counters["stale_build"] += 1
@@ -147,7 +147,7 @@ class Producer:
     # --- promises ---------------------------------------------------------------------------------------------------
 
     def _confirm_from(self, parent: TreeBlock, final_height: int, turn: Turn, standing: Standing) -> int:
-        """The two promises of ``confirmation.py``: nothing is confirmed twice, and the lock is not left."""
+        """Return the first height to confirm, keeping the two promises of ``confirmation.py``: ranges and lock."""
         nothing = parent.ref.height + 2
         if not self._rule.confirms(turn, standing, self.keypair.public_key):
             return nothing
@@ -166,7 +166,7 @@ class Producer:
         return locked is None or locked.ref.id != promise.lock
 
     def bind(self, node: TreeBlock, final_height: int) -> None:
-        """This key has sealed a block: that binds it, with all that was promised before."""
+        """Add a block that this key has sealed to its promise."""
         assert node.block is not None
         promise = self.promise
         if node.ref.view > promise.slot:
@@ -207,7 +207,7 @@ class Producer:
         search.next_nonce += _SLICE
 
     def found(self, done: WorkDone, head: TreeBlock) -> Block | None:
-        """What a slice of search has found. The block, if it is to be sealed now."""
+        """Handle the result of a nonce search. Return the block if it should be sealed now."""
         search = self._search
         if search is None or done.view != search.block.header.view or search.block.header.parent != head.ref.id:
             self._counters["stale_work"] += 1

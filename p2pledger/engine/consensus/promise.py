@@ -1,4 +1,4 @@
-"""What a producer has bound itself to: written to disk before the block that it seals leaves the node.
+"""A producer's promise against equivocation. It is written to disk before the sealed block leaves the node.
 
 A promise sums up all before it, so the newest one says all: no second block in ``slot`` or earlier, no height up to
 ``confirmed_to`` confirmed again, and ``lock`` not left but for a chain with a higher justified block (see
@@ -33,7 +33,7 @@ class Promise:
     block: bytes = ZERO_HASH
 
     def encode(self) -> bytes:
-        """Only of promises that were made: ``slot`` is not negative."""
+        """Encode the promise. ``slot`` must not be negative."""
         return encode((1, self.slot, self.confirmed_to, self.lock_height, self.lock, self.block))
 
     @classmethod
@@ -50,7 +50,7 @@ class Promise:
 
     @classmethod
     def sum(cls, promises: Iterable[Promise]) -> Promise:
-        """What all of them, in any order, bind to."""
+        """Combine promises, in any order, into one that implies them all."""
         total = cls()
         for promise in promises:
             newest = promise if promise.slot > total.slot else total

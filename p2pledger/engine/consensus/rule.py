@@ -1,4 +1,4 @@
-"""What the four ways to win a slot have in common: the questions that the chain engine asks a rule.
+"""The interface between the chain engine and its four rules for choosing producers.
 
 The engine (``chain.py``) keeps the tree of blocks and knows nothing of work, stake or turns; a rule knows nothing of
 trees. Each rule stands in a file of its own with its theory on top: ``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``.
@@ -36,7 +36,7 @@ class Clock:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Who confirms blocks, and with which weight: (key, weight), sorted by key."""
+    """The keys that confirm blocks, as (key, weight), sorted by key."""
 
     seats: tuple[tuple[bytes, int], ...]
 
@@ -47,7 +47,7 @@ class Members:
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """A slot in which a key may produce, from which time on, and what proves it (as far as it is known so early)."""
+    """A slot in which a key may produce, its earliest time, and the part of the proof that is already known."""
 
     slot: int
     at_ms: int
@@ -56,7 +56,7 @@ class Turn:
 
 @dataclass(frozen=True, slots=True)
 class Past:
-    """A final block, and what the rule has noted down about it (``Rule.note``) to judge chains that leave it out."""
+    """A final block and its ``Rule.note``, kept to evaluate chains that conflict with it."""
 
     ref: BlockRef
     note: object
@@ -79,7 +79,7 @@ class Rule(Protocol):
     ranged: bool
     """Whether blocks confirm ranges of heights, so that finality comes from confirmations and not from depth."""
     rests: bool
-    """Whether no blocks are made while there is nothing to do."""
+    """Whether block production pauses while there is no work."""
 
     def form(self, header: Header) -> str | None:
         """The reason why the proof of a header cannot be right whatever the state is, or None."""
@@ -106,7 +106,7 @@ class Rule(Protocol):
         ...
 
     def members(self, standing: Standing) -> Members:
-        """Who confirms the blocks above."""
+        """Return the keys and weights that confirm the following blocks."""
         ...
 
     def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
@@ -114,7 +114,7 @@ class Rule(Protocol):
         ...
 
     def usual_weight(self, note: object) -> int | None:
-        """What a block above the noted one weighs, if that can be told without its state."""
+        """Return the weight of a child of the noted block, if it is known without the state."""
         ...
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:

@@ -83,7 +83,7 @@ _EXCLUDED: Final = {
     VoteKind.NULLIFY: (VoteKind.FINALISE,),
     VoteKind.FINALISE: (VoteKind.NULLIFY, VoteKind.FINALISE),
 }
-"""Kinds of which an honest signer says nothing of another block in the same view."""
+"""The kinds of votes that an honest signer cannot also cast for another block in the same view."""
 
 
 @dataclass(slots=True)
@@ -103,7 +103,7 @@ class Tally:
         self._validators = validators
         self._slots: dict[tuple[VoteKind, int], _Slot] = {}
         self._weights: dict[tuple[VoteKind, bytes], int] = {}
-        """Of the slots, so that a vote costs the same however many there are."""
+        """Running totals of the stored votes' weights, so that adding a vote takes constant time."""
         self._certificates: list[Certificate] = []
         self._accused: set[int] = set()
         self._block: bytes | None = None
@@ -125,7 +125,7 @@ class Tally:
         return slot is not None and slot.vote == vote
 
     def has_accused(self, signer: int) -> bool:
-        """Whether this signer has contradicted itself here."""
+        """Return whether this signer has been caught equivocating in this view."""
         return signer in self._accused
 
     def holds_checked(self, kind: VoteKind, block: bytes, signer: int, signature: bytes) -> bool:
@@ -157,7 +157,7 @@ class Tally:
         return found
 
     def learn(self, certificate: Certificate) -> list[Effect]:
-        """Remembers a valid certificate of this view; evidence against those who signed it and said otherwise here."""
+        """Store a valid certificate of this view, and return evidence against its signers who also voted otherwise."""
         self._certificates.append(certificate)
         self._note(certificate.block)
         if not self._is_split:
@@ -196,7 +196,7 @@ class Tally:
         return found
 
     def _accuse(self, slot: _Slot, said: Vote) -> list[Effect]:
-        """Evidence by a slot and something that its signer is known to have said, once; unless the slot is forged."""
+        """Return evidence from a stored vote and a verified conflicting one: once per signer, and not for a forgery."""
         if slot.vote.signer in self._accused or self._slots.get((slot.vote.kind, slot.vote.signer)) is not slot:
             return []
         found = self._check([slot])

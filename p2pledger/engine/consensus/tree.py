@@ -1,4 +1,4 @@
-"""A block in the tree of the chain family: judged, and with its whole chain from the last final block on below it."""
+"""A node of the chain engine's block tree: a validated block that descends from the last final block."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["TreeBlock"]
 
 @dataclass(slots=True, eq=False)
 class TreeBlock:
-    """What the engine knows of it."""
+    """A validated block and its position in the tree."""
 
     ref: BlockRef
     """``weight`` is that of the whole chain."""
@@ -22,7 +22,7 @@ class TreeBlock:
     parent: TreeBlock | None
     sender: bytes
     order: int
-    """Rank of its coming: the earlier of two equals stays."""
+    """The order of arrival. Of two equal chains, the earlier one wins."""
     tally: Tally
     loaded_height: int
     """The height of the highest block on its chain that orders anything; -1 if none above the root does."""

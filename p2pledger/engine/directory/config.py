@@ -76,7 +76,7 @@ _SCHEMA: Final = "p2pledger.node/1"
 _KINDS: Final = {
     str: "a text", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
 }  # fmt: skip
-"""What a setting is, for whoever wrote something else."""
+"""The name of each type of setting, for error messages."""
 _CEILINGS: Final = {
     "mempool_bytes": (2**22, 2**34),
     "session_queue_bytes": (2**22, 2**30),
@@ -229,7 +229,7 @@ class ServerConfig:
 
     @property
     def peer_addresses(self) -> dict[bytes, tuple[str, int]]:
-        """By node key."""
+        """Return the peers' addresses by node key."""
         return {bytes.fromhex(peer.key): (peer.host, peer.port) for peer in self.peers}
 
 
@@ -269,7 +269,7 @@ def write_config(config: ServerConfig) -> None:
 
 
 def load_config(directory: Path) -> ServerConfig:
-    """BadConfiguration says what is missing, unknown or wrong."""
+    """Read config.json. Raises BadConfiguration naming a missing, unknown or invalid setting."""
     path = directory / CONFIG_FILE
     values = _load_json(path, "configuration of a node")
     values.setdefault("schema", "")
@@ -394,7 +394,7 @@ def load_genesis(directory: Path) -> Genesis:
 
 @lru_cache(maxsize=1)
 def _genesis_of(data: bytes) -> Genesis:
-    """All nodes of a process have one, and a node that is opened again has the same."""
+    """Decode a genesis. It is cached, since all nodes of a process share it, also when they are reopened."""
     return Genesis.decode(data)
 
 

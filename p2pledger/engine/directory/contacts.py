@@ -1,4 +1,4 @@
-"""Where the validators listen: what a node was told when it joined, and what they have announced since.
+"""The validators' addresses: those that a node was given when it joined, and those announced since.
 
 A validator signs its own address with its node key, so anybody can pass it on and nobody can forge it. The newest one
 counts. Only addresses of validators are kept, which bounds the list. Read-only nodes dial out and are never dialled.
@@ -103,7 +103,7 @@ class Contact:
 
     @classmethod
     def from_json(cls, values: Any) -> Contact:
-        """KeyError, TypeError, ValueError or BadConfiguration for what ``to_json`` did not write."""
+        """Parse the output of ``to_json``. Raises KeyError, TypeError, ValueError or BadConfiguration otherwise."""
         return cls(
             bytes_of(values["key"], 32),
             text_value(values["name"], "a name"),
@@ -130,7 +130,7 @@ class Contacts:
         return cls({contact.key: contact for contact in contacts}, height)
 
     def learn(self, contact: Contact, network_id: bytes) -> bool:
-        """Keep it if it is signed, and newer than the one known. Whether it was kept."""
+        """Store a contact if it is signed and newer than the known one. Return whether it was stored."""
         known = self.by_key.get(contact.key)
         if (known is not None and known.time_ms >= contact.time_ms) or not contact.is_signed(network_id):
             return False

@@ -90,7 +90,7 @@ def mark_original(directory: Path) -> None:
 
 
 def is_marked_original(directory: Path) -> bool:
-    """Whether there is a mark, and these are its files."""
+    """Return whether the directory has a mark that matches its files."""
     path = directory / ORIGINAL_FILE
     if not path.exists():
         return False

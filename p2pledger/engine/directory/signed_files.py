@@ -41,7 +41,7 @@ def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False
 
 
 def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> ProposalT:
-    """What ``make`` reads from the object of a file. BadConfiguration for a file that is no such proposal."""
+    """Read a proposal file, and convert its JSON object with ``make``. Raises BadConfiguration if it is invalid."""
     try:
         with path.open("rb") as file:
             data = file.read(_MOST_BYTES)
@@ -63,7 +63,7 @@ def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> 
 
 
 def number_within(value: Any, what: str, least: int, most: int) -> int:
-    """ValueError unless it is one as it stands: nothing is rounded that others have signed."""
+    """Return an integer within the bounds, or raise ValueError. Signed values are never rounded."""
     number = whole_number(value, what)
     if not least <= number <= most:
         raise ValueError(f"{what} is {number}, but must be {least} to {most}")
@@ -71,7 +71,7 @@ def number_within(value: Any, what: str, least: int, most: int) -> int:
 
 
 def rows_of(values: Any, what: str, width: int) -> list[list[Any]]:
-    """ValueError unless it is a list of lists of so many parts."""
+    """Return a list of rows of the given length, or raise ValueError."""
     if not isinstance(values, list) or not all(isinstance(row, list) and len(row) == width for row in values):
         raise ValueError(f"{what} are not a list of lists with {width} parts each")
     return values
@@ -80,18 +80,18 @@ def rows_of(values: Any, what: str, width: int) -> list[list[Any]]:
 def approved_by(
     keypair: Keypair, message: bytes, approvals: Iterable[tuple[bytes, bytes]]
 ) -> tuple[tuple[bytes, bytes], ...]:
-    """These approvals of a message and this keypair's. Those that were given for another text are dropped."""
+    """Return a message's approvals with this keypair's added. Approvals of a different message are dropped."""
     others = [(key, text) for key, text in approvals if key != keypair.public_key and verify(key, text, message)]
     return tuple(sorted([*others, (keypair.public_key, keypair.sign(message))]))
 
 
 def approvals_text(approvals: Iterable[tuple[bytes, bytes]]) -> list[list[str]]:
-    """(key, signature) as they stand in a file."""
+    """Return (key, signature) pairs in their file format."""
     return [[key.hex(), signature.hex()] for key, signature in approvals]
 
 
 def approvals_of(values: Any) -> tuple[tuple[bytes, bytes], ...]:
-    """The way back, ascending by key. ValueError for anything else."""
+    """Parse the output of ``approvals_text``, sorted by key. Raises ValueError for other input."""
     rows = rows_of(values, "its approvals", 2)
     approvals = sorted((bytes_of(key, 32), bytes_of(signature, 64)) for key, signature in rows)
     for (key, _), (other, _) in pairwise(approvals):

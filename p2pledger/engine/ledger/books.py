@@ -76,14 +76,14 @@ _DEALINGS: Final = frozenset({Table.INSTRUCTIONS, Table.OFFERS, Table.PAYMENTS, 
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """Told beside the movements: who wrote the row of an instruction, offer, payment, order or escrow."""
+    """A report entry that records the writer of an instruction, offer, payment, order or escrow row."""
 
     table: Table
     key: bytes
 
 
 Noted = Row | bytes | None
-"""A row in a journal: itself, or its bytes; None: taken away."""
+"""A journal entry: a row, its encoding, or None for a deletion."""
 
 _DECODERS: Final[Mapping[type[Row], Callable[[bytes], Any]]] = MappingProxyType(
     {
@@ -92,18 +92,18 @@ _DECODERS: Final[Mapping[type[Row], Callable[[bytes], Any]]] = MappingProxyType(
         Holding: lru_cache(maxsize=4_096)(Holding.decode),
     }
 )
-"""Transactions one after another read the same few rows of these: what was read of their bytes is kept."""
+"""Caching decoders for the tables whose few rows are read by one transaction after another."""
 _NOT_NOTED: Final = b"not noted"
 
 
 class Mark(dict[Table, dict[bytes, Noted]]):
-    """A copy of a journal, and how much had been told."""
+    """A savepoint: a copy of the journal, and the number of report entries."""
 
     told_count = 0
 
 
 def _stored(state: Readable, table: Table, prefix: bytes, after: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """The rows of the state page by page: a small one first, for most who read want few."""
+    """Yield the state's rows page by page. The first page is small, since most callers need few rows."""
     limit = _FIRST_PAGE
     while True:
         page = state.scan(table, prefix, after, limit)
@@ -137,7 +137,7 @@ def read_row(state: Readable, table: Table, key: bytes, count: int) -> tuple[Any
 
 
 def is_reported(state: Readable, key: bytes) -> bool:
-    """Whether table EVIDENCE knows a public key."""
+    """Return whether table EVIDENCE has a report against a public key."""
     return bool(state.scan(Table.EVIDENCE, key, limit=1))
 
 
@@ -146,7 +146,7 @@ def _bytes_of(noted: Row | bytes) -> bytes:
 
 
 def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
-    """A row as one of this kind: a table may be read by another kind than it was written by."""
+    """Convert a row to this class. A table may be read with a different row class than it was written with."""
     if noted is None or isinstance(noted, kind):
         return noted
     return decoded_row(kind, _bytes_of(noted))
@@ -193,7 +193,7 @@ class Books:
         self._journal: dict[Table, dict[bytes, Noted]] = {}
         self._seen: dict[type[Row], dict[bytes, Any]] = {}
         self.told: list[object] = []
-        """What rules have to say beside the rows that they write, for ``report.py``. No part of the state."""
+        """The entries that rules add for the block report (``report.py``). They are not part of the state."""
         self.is_deferred = False
         """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
         self.is_closing_cycle = False
@@ -206,7 +206,7 @@ class Books:
         """The number of confidential notes that it has created so far."""
 
     def read(self, table: Table, key: bytes) -> bytes | None:
-        """The row as this transaction left it, else as it found it."""
+        """Return a row, including this transaction's own writes."""
         journal = self._journal.get(table)
         if journal is not None and key in journal:
             noted = journal[key]
@@ -244,10 +244,10 @@ class Books:
         self._note(kind.table, key, row)
 
     def rows(self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, RowT]]:
-        """(key, row) of a kind below a prefix and behind ``after``, in key order, as this transaction sees them.
+        """Yield (key, row) of a kind with this prefix and after ``after``, in key order, including own writes.
 
-        The state is read page by page, so that who stops early has read little. While the rows come, one that is
-        deleted or changed further on is seen so; one that is new is not seen.
+        The state is read page by page, so stopping early is cheap. Deletions and changes during the iteration are seen;
+        new rows are not.
         """
         if issubclass(kind, PartRow) and not prefix:
             prefix = kind.prefix()  # Other kinds stand in the same table.
@@ -302,7 +302,7 @@ class Books:
         return mark
 
     def back_to(self, mark: Mark) -> None:
-        """Forgets what was written and told since the mark, which serves once."""
+        """Roll back the writes and report entries since a savepoint. A savepoint can be used once."""
         self._journal = mark
         del self.told[mark.told_count :]
 
@@ -381,7 +381,7 @@ class Books:
         self.put(FinalityRow, asset, row)
 
     def seats(self, epoch: int) -> ValidatorsRow | None:
-        """What is set for exactly this epoch."""
+        """Return the validator seats that are set for exactly this epoch."""
         return self.row(ValidatorsRow, validators_key(epoch))
 
     def put_seats(self, epoch: int, row: ValidatorsRow) -> None:

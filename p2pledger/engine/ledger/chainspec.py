@@ -1,4 +1,4 @@
-"""What of the genesis decides how blocks are executed. Made once from it, and handed to every execution."""
+"""The genesis values that determine how blocks are executed. They are derived once and passed to every execution."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["Chainspec"]
 
 @dataclass(frozen=True, slots=True)
 class Chainspec:
-    """The engine's name, the time of the genesis, the constants, and what names the network (8 bytes).
+    """The engine's name, the time of the genesis, the constants, and the network identifier (8 bytes).
 
     ``faults`` are for tests only.
     """

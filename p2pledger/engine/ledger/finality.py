@@ -106,7 +106,7 @@ class ValidatorSets(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """Which validators an epoch has: a proof of its row, and why the state of the proof is right."""
+    """A validator-set proof: the Merkle proof of an epoch's VALIDATORS row, and the finality proof of its state."""
 
     proof: bytes
     headers: tuple[bytes, ...]
@@ -163,7 +163,7 @@ class FinalityProof:
 
 @dataclass(frozen=True, slots=True)
 class Finality:
-    """What a proof shows: this block of this network is final, because these validators signed."""
+    """The result of a verified proof: the network, its final block, and the validators that signed."""
 
     genesis_hash: bytes
     header: Header
@@ -172,7 +172,7 @@ class Finality:
     signers: tuple[str, ...]
     """The operators' names."""
     validators: Validators
-    """Of the certificate's epoch."""
+    """The validators of the certificate's epoch."""
 
 
 def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certificate) -> Turn:
@@ -222,7 +222,7 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
 
 
 def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
-    """What a file proves. ``genesis_hash`` is that of the network one knows; None takes the file's word for it.
+    """Verify a proof file and return its result. ``genesis_hash`` is the trusted genesis; None trusts the file's.
 
     PeerFault otherwise; its code is one of ``malformed``, ``too_large``, ``unknown_version``, ``bad_genesis``,
     ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``, ``wrong_epoch``,
@@ -244,7 +244,7 @@ def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
 
 
 def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
-    """The validators of the first epoch that ``sets`` lacks. PeerFault as from ``check_finality``."""
+    """Verify a validator-set proof, and return the next epoch's validators. Raises as ``check_finality`` does."""
     epoch = len(sets)
     fixed = [restart.validators for restart in genesis.restarts if epoch in restarted_epochs(restart, genesis)]
     if fixed and turn == NO_TURN:
@@ -272,7 +272,7 @@ def _validators_in(row: bytes, epoch: int) -> Validators:
 
 
 def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, sets: ValidatorSets) -> Finality:
-    """That the first header is final, by the certificate of the last. PeerFault as from ``check_finality``."""
+    """Verify that the last header's certificate makes the first header final. Raises as ``check_finality`` does."""
     headers = _chain(encoded, genesis, sets)
     if headers[0].height > _last_height(headers[0].epoch, genesis):
         raise PeerFault("a closing block is no part of the chain", code="closing_block")
@@ -295,7 +295,7 @@ def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Valida
 
 
 def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
-    """Headers of this network, each the child of the one before, each in the epoch that its height says."""
+    """Check that the headers are of this network, are linked, and each names the epoch of its height."""
     if not encoded:
         raise PeerFault("there is no header", code="broken_chain")
     headers = tuple(Header.of(decode(data, limit_bytes=_MAX_HEADER_BYTES, what="header")) for data in encoded)
@@ -324,7 +324,7 @@ def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> t
 
 
 def _certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSets) -> Certificate:
-    """The finalisation of this very block by a quorum of its epoch's validators."""
+    """Verify that a certificate finalises exactly this block, with a quorum of its epoch's validators."""
     _refuse_repeated_signers(data)
     certificate = Certificate.decode(data)
     if certificate.kind is not VoteKind.FINALISE:
@@ -365,7 +365,7 @@ def _refuse_repeated_signers(data: bytes) -> None:
 def _refuse_removed(
     bad: Sequence[tuple[int, bytes]], message: bytes, validators: Validators, sets: ValidatorSets
 ) -> None:
-    """A name of its own for a signature by somebody who was a validator before and is none in this epoch."""
+    """Give a signature by a former validator its own error code."""
     former = {seat.key for past in sets for seat in past.members if validators.signer_of(seat.key) is None}
     for key in sorted(former):
         flags = core.verify_batch(key * len(bad), b"".join(signature for _, signature in bad), [message] * len(bad))

@@ -60,7 +60,7 @@ class DueDone:
     cost: int
     dropped: tuple[Task, ...] = ()
     told: tuple[object, ...] = ()
-    """What handlers had to say beside the rows that they wrote."""
+    """The entries that task handlers added for the block report."""
     faults: tuple[Fault, ...] = ()
     swept: Swept = NOT_SWEPT
     defers_transactions: bool = False
@@ -77,7 +77,7 @@ NOTHING_DUE: Final = DueDone(0)
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a block did. Its roots stand in the header of the next block.
+    """The result of executing a block. Its roots appear in the next block's header.
 
     ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
     order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
@@ -93,11 +93,13 @@ class Outcome:
     rules: Mapping[int, str] = field(default_factory=lambda: NO_RULES)
     due: DueDone = NOTHING_DUE
     told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NOTHING_TOLD)
-    """By index, for each transaction that was executed here and not in bulk, what its rules told beside the rows that
-    they wrote. ``report.py`` makes the report of a block from it."""
+    """The report entries of each transaction that ran in Python rather than in bulk, by index. ``report.py`` builds the
+    block report from them.
+    """
     dealings: tuple[tuple[int, bytes, bytes], ...] = ()
-    """What the core told of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``),
-    each time behind the number of transactions before those that it counts."""
+    """The core's records of instructions, offers and trades (``Branch.dealings_written`` and ``dealings_moved``). Each
+    entry begins with the number of transactions that precede those it covers.
+    """
     faults: tuple[Fault, ...] = ()
     """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
     calls: tuple[tuple[int, bytes], ...] = ()
@@ -121,7 +123,7 @@ class Outcome:
         )
 
     def rules_of(self, start: int, count: int) -> Mapping[int, str]:
-        """The rules that were named for ``count`` transactions from ``start`` on, counted from there."""
+        """Return the names of the refusing rules for ``count`` transactions from ``start``, indexed from ``start``."""
         if not self.rules:
             return NO_RULES
         return {index - start: rule for index, rule in self.rules.items() if start <= index < start + count}

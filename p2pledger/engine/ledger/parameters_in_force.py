@@ -57,9 +57,9 @@ class CapacityTerms:
     elastic_min_bytes: int = 0
     elastic_max_bytes: int = 0
     elastic_step_bytes: int = 0
-    """What one raise adds."""
+    """The bytes that one increase adds."""
     elastic_lower_percent: int = 75
-    """What one lowering leaves."""
+    """The percentage that remains after one decrease."""
     latency_objective_ms: int = 0
     latency_band_ms: int = 0
     """The dead band, on either side of the objective."""
@@ -200,7 +200,7 @@ def objection_to_vote(parameters: Parameters, name: str) -> str:
 
 
 def _objection(name: str, value: int, place: BlockContext) -> str:
-    """What is wrong with one change by itself; empty if nothing is."""
+    """Return why a single change is invalid by itself, or ""."""
     engine, known = place.spec.engine, (*form_of(Parameters), *form_of(CapacityTerms))
     if not any(field.name == name and field.since <= place.rules_version for field in known):
         return f"no parameter is called {name}"
@@ -217,7 +217,7 @@ def _objection(name: str, value: int, place: BlockContext) -> str:
 
 
 def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
-    """What must hold between parameters: whose change could break it, whether it holds, and what to say if not."""
+    """Return the constraints between parameters: for each, the names involved, whether it holds, and a message."""
     batch, view_ms = new.max_batch_bytes, _view_ms(new, spec.engine)
     most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // DUE_WORK
     most_work = max(0, view_ms * 1_000 - new.due_per_block * DUE_WORK)

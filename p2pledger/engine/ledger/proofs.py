@@ -1,4 +1,4 @@
-"""Proofs of rows: what a client needs to believe one row of the state, and nothing else but a certified root.
+"""Merkle proofs of rows, with which a client verifies one row of the state against a certified root.
 
     proof = [1, table, key, leaf, path, tables]      docs/reference/protocol/state.md
 
@@ -24,7 +24,7 @@ _TABLE_HASHES: Final = 6
 
 
 def prove(version: core.Version, table: int, key: bytes) -> bytes:
-    """The encoded proof of what ``version`` holds under a key, be it a row or nothing.
+    """Return the encoded proof of a key's row in ``version``, or of its absence.
 
     ValueError for a table or a key width that the state does not have.
     """

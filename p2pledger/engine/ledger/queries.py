@@ -81,7 +81,7 @@ class HoldingLine:
 
 @dataclass(frozen=True, slots=True)
 class LockLine:
-    """What a controller may release of a holding."""
+    """The amount of a holding that one controller may release."""
 
     asset: bytes
     account: bytes
@@ -153,13 +153,13 @@ def validators_of(version: Readable, epoch: int) -> Validators | None:
 
 
 def remembered(version: Readable, valid_until: int, transaction_id: bytes) -> ReplayRow | None:
-    """What became of a transaction, as long as the state remembers it: until its ``valid_until`` has passed."""
+    """Return a transaction's stored outcome. The state keeps it until its ``valid_until`` has passed."""
     row = version.get(Table.REPLAY, replay_key(valid_until, transaction_id))
     return None if row is None else ReplayRow.decode(row)
 
 
 def holding_of(version: Readable, asset: bytes, account: bytes) -> Holding:
-    """Zeros where nothing is held, or where asset or account do not exist."""
+    """Return a holding. It is all zeros if nothing is held, or the asset or account does not exist."""
     row = version.get(Table.HOLDINGS, holding_key(asset, account))
     return Holding() if row is None else Holding.decode(row)
 
@@ -192,7 +192,7 @@ def holdings_of_all(version: Readable, accounts: Sequence[bytes]) -> Iterator[Ho
 
 
 def holders_of(version: Readable, asset: bytes, *, after: bytes | None = None, limit: int = _PAGE) -> list[HoldingLine]:
-    """Up to ``limit`` holders of one asset behind the account ``after``, in the order of accounts."""
+    """Up to ``limit`` holders of one asset after the account ``after``, in the order of accounts."""
     last = None if after is None else holding_key(asset, after)
     page = version.scan(Table.HOLDINGS, asset, last, limit)
     return [HoldingLine(asset, key[16:], Holding.decode(row)) for key, row in page]
@@ -219,15 +219,15 @@ def stakes_owned_by(version: Readable, account: bytes) -> Iterator[tuple[bytes, 
 
 
 def finality_of(version: Readable, asset: bytes) -> int:
-    """After how many blocks the holders of an asset rely on one; 0: when the engine says that it is final."""
+    """Return the confirmation depth that an asset's holders require; 0 means waiting for the engine's finality."""
     row = version.get(Table.FINALITY, asset)
     return 0 if row is None else FinalityRow.decode(row).confirmations
 
 
 def check_native(version: Readable) -> list[str]:
-    """What is wrong with the native money, in sentences; an empty list means that it adds up.
+    """Return a message for each inconsistency in the native money; an empty list if there is none.
 
-    Free and staked together make what was ever issued, and behind each key stand its stakes.
+    Free plus staked money must equal the amount issued, and each key's total must equal the sum of its stakes.
     """
     row = version.get(Table.ENGINE, engine_key(0))
     issued = 0 if row is None else Issued.decode(row).amount

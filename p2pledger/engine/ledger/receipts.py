@@ -31,7 +31,7 @@ class Receipt:
 
     @property
     def sentence(self) -> str:
-        """For people: what happened, and in which operation (counted from 1)."""
+        """Return a readable description of the outcome, with the failing operation counted from 1."""
         sentence = sentence_of(self.code)
         if self.succeeded or self.operation == WHOLE_TRANSACTION:
             return sentence

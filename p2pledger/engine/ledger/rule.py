@@ -1,4 +1,4 @@
-"""What the rules of all operations share: their shape, what they know of the block, and how they refuse."""
+"""The interface of an operation's rule, its block context, and its refusals."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class MatchBudget:
     left: int = MATCHES_PER_BLOCK
 
     def take(self, count: int) -> bool:
-        """Use so many matches, and return whether they were there."""
+        """Consume this many matches, and return whether the budget had them."""
         if self.left < count:
             return False
         self.left -= count
@@ -90,7 +90,7 @@ class Effort:
 
 @dataclass(frozen=True, slots=True)
 class BlockContext:
-    """Where a transaction is executed, beside the state: all that the rules may depend on.
+    """The block context of a transaction: everything besides the state on which rules may depend.
 
     A rule that differs by rules version asks ``has``.
     """
@@ -143,7 +143,7 @@ def shortened(rule: str) -> str:
 
 
 class Rule(Protocol[OperationT]):
-    """What every operation has: who must sign it, and what it does."""
+    """The interface of an operation's rule: its required signers, and its effect."""
 
     def must_sign(self, books: Books, operation: OperationT, /) -> Iterator[bytes]: ...
 
@@ -177,7 +177,7 @@ def require_room(total: int, amount: int) -> None:
 
 
 def require_native(books: Books, account: bytes, amount: int) -> int:
-    """The native money of the account, which is at least the amount."""
+    """Return the account's native money, or refuse if it is less than the amount."""
     free = books.native(account)
     if free < amount:
         raise Refused(Reason.INSUFFICIENT_NATIVE)

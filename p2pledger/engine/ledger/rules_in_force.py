@@ -90,8 +90,9 @@ def rules_after(
 
 
 def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec) -> bool:
-    """Whether a block may have its version, as far as the chain tells. It does not know the file that ends the first
-    one: that may have happened with any epoch."""
+    """Return whether the chain permits a block's rules version. The file that ends version 1 is not known here, so that
+    version may end at any epoch.
+    """
     if header.protocol_version == rules_after(parent, state, spec):
         return True
     begins_epoch = spec.epoch_of(header.height) > spec.epoch_of(parent.height)

@@ -1,4 +1,4 @@
-"""The securities root: who holds what, whoever wrote the blocks (docs/reference/protocol/state.md).
+"""The securities root: a hash of all holdings, independent of block producers (docs/reference/protocol/state.md).
 
 The state root commits to everything, also to native money, rewards, stakes, memories and the engine's own rows, which
 depend on who produced which block. Two networks that execute the same trades under different engines agree on the
@@ -25,7 +25,7 @@ SECURITIES_TABLES: Final = (
     Table.PARTIES,
     *(table for table in Table if Table.ENCUMBRANCES <= table <= Table.ESCROWS),
 )
-"""Those that always count. Later ones count while they have rows, so that the root of a state without them stays."""
+"""The tables that are always hashed. Later tables count only while they have rows, so older roots are unchanged."""
 _LATER: Final = tuple(table for table in Table if table > Table.RULES)
 
 

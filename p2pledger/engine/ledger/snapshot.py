@@ -20,9 +20,9 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["CHUNK_BYTES", "MAX_CHUNK_BYTES", "Importer", "export_chunks", "import_chunks"]
 
 CHUNK_BYTES: Final = 262_144
-"""What a chunk holds unless somebody asks for another size."""
+"""The default size of a chunk."""
 MAX_CHUNK_BYTES: Final = 917_504
-"""What an importer accepts: a chunk must fit one frame, with room for the message around it."""
+"""The largest chunk that an importer accepts. It must fit one frame together with its message."""
 
 
 def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:

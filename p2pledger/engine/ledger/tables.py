@@ -149,7 +149,7 @@ PART_KEY_WIDTH: Final = 81
 """Width of the keys of a table that a part of the market shares among its kinds of rows."""
 
 NOBODY: Final = bytes(32)
-"""No account: where a field may name one and does not."""
+"""The null account, for an optional account field."""
 
 
 class AccountFlag(IntFlag):
@@ -217,12 +217,12 @@ def parameter_key(number: int) -> bytes:
 
 
 def holding_key(asset: bytes, account: bytes) -> bytes:
-    """The holders of one asset are neighbours."""
+    """Return a holding's key. The holders of one asset are adjacent."""
     return asset + account
 
 
 def lock_key(asset: bytes, account: bytes, controller: bytes) -> bytes:
-    """The locks of one holding are neighbours."""
+    """Return a lock's key. The locks of one holding are adjacent."""
     return asset + account + controller
 
 
@@ -241,7 +241,7 @@ def engine_key(number: int) -> bytes:
 
 
 def evidence_key(key: bytes, epoch: int) -> bytes:
-    """The reports about one public key are neighbours."""
+    """Return a report's key. The reports about one public key are adjacent."""
     return key + epoch.to_bytes(8, "big")
 
 
@@ -347,7 +347,7 @@ class PartRow(TableRow):
 
     @classmethod
     def prefix(cls, *identifiers: bytes) -> bytes:
-        """What the keys of all rows of this kind begin with that these identifiers are the first of."""
+        """Return the key prefix of all rows of this kind that begin with these identifiers."""
         return b"".join([cls.kind.to_bytes(1, "big"), *identifiers])
 
     @classmethod
@@ -588,7 +588,7 @@ class Staked(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Issued(TableRow):
-    """ENGINE, row 0: all native money that ever came to be: free and staked together make it up, always."""
+    """ENGINE, row 0: all native money ever issued. It always equals the free plus the staked money."""
 
     table: ClassVar[Table] = Table.ENGINE
 

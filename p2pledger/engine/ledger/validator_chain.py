@@ -52,5 +52,5 @@ class ValidatorChain:
         self.epoch += 1
 
     def check(self, headers: Sequence[bytes], certificate: bytes) -> Finality:
-        """That the first of these linked headers is final, by the certificate of the last. PeerFault otherwise."""
+        """Verify that the last header's certificate makes the first of these linked headers final. Raises PeerFault."""
         return check_headers(tuple(headers), certificate, self.genesis, self)

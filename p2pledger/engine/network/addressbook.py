@@ -1,4 +1,4 @@
-"""Where other nodes may listen, kept so that nobody can fill it with its own.
+"""The addresses of other nodes, stored so that an attacker cannot fill the book with its own.
 
 Theory. Who decides about all the sessions of a node decides what it sees of the ledger (an *eclipse*). Keys cost
 nothing in a public network and ports neither; what is dear are addresses in many networks. So what an address may
@@ -47,7 +47,7 @@ BUCKET_SIZE: Final = 64
 MOST_NEW: Final = NEW_BUCKETS * BUCKET_SIZE
 MOST_TRIED: Final = TRIED_BUCKETS * BUCKET_SIZE
 _MOST_PLACES: Final = 4
-"""In *new*, of one address: told of by several groups it lies in several buckets."""
+"""The most *new* buckets for one address. Each source group that reports it may add one."""
 _MOST_COLLISIONS: Final = 16
 _MOST_ANCHORS: Final = 2
 _MINUTE_MS: Final = 60_000
@@ -59,7 +59,7 @@ _FRIEND_FOR_MS: Final = 7 * _DAY_MS
 _FIRST_BACKOFF_MS: Final = 10_000
 _LAST_BACKOFF_MS: Final = 60 * _MINUTE_MS
 _CHOICES: Final = 64
-"""How often a choice is made anew when it met somebody who is out of the question."""
+"""The most random draws when the drawn addresses are unsuitable."""
 _VERSION: Final = 1
 _MOST_BYTES: Final = 8 * 1_048_576
 _LOOPBACK, _PRIVATE, _GLOBAL = range(3)
@@ -67,14 +67,14 @@ _LOOPBACK, _PRIVATE, _GLOBAL = range(3)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Endpoint:
-    """An IP address (4 or 16 bytes) and a port where somebody may listen."""
+    """The IP address (4 or 16 bytes) and port of a possible peer."""
 
     ip: bytes
     port: int
 
     @classmethod
     def of(cls, host: str, port: int) -> Endpoint | None:
-        """From a numeric address as text; None for a name, or for what nobody can be called at."""
+        """Parse a numeric address. Return None for a host name, or an address that cannot be dialled."""
         try:
             address = ip_address(host)
         except ValueError:
@@ -84,7 +84,7 @@ class Endpoint:
 
     @classmethod
     def decode(cls, data: bytes) -> Endpoint | None:
-        """Of ``ip || port (2)``. None for one that nobody can be called at. PeerFault for other lengths or port 0."""
+        """Decode ``ip || port (2)``; None if it cannot be dialled. Raises PeerFault for other lengths or port 0."""
         if len(data) not in (6, 18) or data[-2:] == b"\x00\x00":
             raise PeerFault("an address is not an IP address with a port", code="malformed")
         return cls(data[:-2], int.from_bytes(data[-2:], "big")).checked()
@@ -111,7 +111,7 @@ class Endpoint:
 
     @property
     def group(self) -> bytes:
-        """The network that it lies in: what an attacker has few of."""
+        """The address's network group. An attacker controls few groups."""
         return b"\x04" + self.ip[:2] if len(self.ip) == 4 else b"\x06" + self.ip[:4]
 
     @property
@@ -136,12 +136,12 @@ class Entry:
 
     endpoint: Endpoint
     source: Endpoint
-    """Who told of it first."""
+    """The peer that first reported it."""
     heard_ms: int
     called_ms: int = 0
     met_ms: int = 0
     failures: int = 0
-    """Calls in vain since the last one that was answered."""
+    """Failed dials since the last successful one."""
     key: bytes = b""
     is_tried: bool = False
     places: set[tuple[int, int]] = field(default_factory=set)
@@ -157,7 +157,7 @@ class Entry:
         return self.failures >= _FAILURES_OF_FRIEND and now_ms - self.met_ms > _FRIEND_FOR_MS
 
     def may_be_called(self, now_ms: int) -> bool:
-        """Not again at once: after each call in vain twice as late, from ten seconds up to an hour."""
+        """Return whether the backoff has passed. It doubles with each failed dial, from ten seconds up to an hour."""
         if not self.failures:
             return True
         backoff_ms = min(_FIRST_BACKOFF_MS << min(self.failures - 1, 16), _LAST_BACKOFF_MS)
@@ -165,7 +165,7 @@ class Entry:
 
 
 _Table = dict[int, dict[int, Endpoint]]
-"""Bucket -> place -> who is there; buckets without anybody are left out."""
+"""Bucket -> position -> endpoint. Empty buckets are omitted."""
 
 
 class AddressBook:
@@ -181,9 +181,9 @@ class AddressBook:
         self._tried: _Table = {}
         self._collisions: dict[Endpoint, Endpoint] = {}
         self.anchors: tuple[Endpoint, ...] = ()
-        """With whom there were sessions lately: after a restart they are called first, so it gives nobody a chance."""
+        """Recent peers. They are dialled first after a restart, so that a restart does not help an eclipse attack."""
         self.refused = 0
-        """Told of, and not taken."""
+        """The number of reported addresses that were not stored."""
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -208,7 +208,7 @@ class AddressBook:
     # --- what is heard and met --------------------------------------------------------------------------------------
 
     def hear(self, endpoint: Endpoint, source: Endpoint, now_ms: int) -> bool:
-        """Somebody tells of an endpoint. Whether it lies in the book now."""
+        """Add an endpoint that a peer reported. Return whether it is in the book now."""
         if endpoint.reach < source.reach:
             self.refused += 1
             return False
@@ -235,13 +235,13 @@ class AddressBook:
         return True
 
     def called(self, endpoint: Endpoint, now_ms: int) -> None:
-        """It is being called."""
+        """Record a dial attempt."""
         entry = self._entries.get(endpoint)
         if entry is not None:
             entry.called_ms = now_ms
 
     def failed(self, endpoint: Endpoint, now_ms: int) -> None:
-        """Nobody answered, or none of this network. The holder of a place in *tried* loses it if somebody waits."""
+        """Record a failed dial. An endpoint in *tried* is evicted if another one is waiting for its position."""
         entry = self._entries.get(endpoint)
         if entry is None:
             return
@@ -258,7 +258,7 @@ class AddressBook:
                     self._push_new(entry)
 
     def met(self, endpoint: Endpoint, key: bytes, now_ms: int) -> None:
-        """A handshake with whoever listens there proved the node key: it goes into *tried*, or waits for that."""
+        """Record a successful handshake. The endpoint moves to *tried*, or waits for a position there."""
         entry = self._entries.get(endpoint)
         if entry is None:
             # Seeds and those whose address was configured: nobody told of them but this node itself.
@@ -281,7 +281,7 @@ class AddressBook:
             self._push_new(entry)
 
     def forget(self, endpoint: Endpoint) -> None:
-        """It is not of this network, or it is this node itself, or it behaved badly."""
+        """Remove an endpoint that is of another network, is this node itself, or has misbehaved."""
         entry = self._entries.get(endpoint)
         if entry is None:
             return
@@ -299,7 +299,7 @@ class AddressBook:
     # --- choosing ---------------------------------------------------------------------------------------------------
 
     def choose(self, now_ms: int, is_fit: Callable[[Entry], bool], *, only_new: bool = False) -> Endpoint | None:
-        """Somebody to call: fit, and not to be left in peace for now. None if some tries met nobody."""
+        """Return a random suitable endpoint that is not in backoff; None if several draws find none."""
         for _ in range(_CHOICES):
             tables = [table for table in ((self._new,) if only_new else (self._new, self._tried)) if table]
             if not tables:
@@ -313,7 +313,7 @@ class AddressBook:
         return None
 
     def to_test(self, now_ms: int) -> Endpoint | None:
-        """The holder of a place in *tried* for which somebody waits: it is to be called before it may be displaced."""
+        """Return a *tried* endpoint whose position is contested. It must be dialled before it can be evicted."""
         for holder in self._collisions.values():
             entry = self._entries[holder]
             if entry.may_be_called(now_ms) and not 0 <= now_ms - entry.called_ms < _MINUTE_MS:
@@ -321,7 +321,7 @@ class AddressBook:
         return None
 
     def sample(self, most: int, now_ms: int, is_fit: Callable[[Entry], bool]) -> tuple[Endpoint, ...]:
-        """What this node tells others of: at most so many, and of a large book at most a quarter."""
+        """Return addresses to share with a peer: up to ``most``, and at most a quarter of a large book."""
         known = [
             endpoint for endpoint, entry in self._entries.items() if not entry.is_worthless(now_ms) and is_fit(entry)
         ]
@@ -364,7 +364,7 @@ class AddressBook:
         entry.places.add(at)
 
     def _leave_new(self, entry: Entry, at: tuple[int, int]) -> None:
-        """Out of one place; who has no other is forgotten."""
+        """Remove an entry from one position in *new*, and forget it if that was its last."""
         if len(entry.places) == 1:
             self.forget(entry.endpoint)
             return
@@ -380,7 +380,7 @@ class AddressBook:
         entry.is_tried = True
 
     def _push_new(self, entry: Entry) -> None:
-        """Among the new, in the place of whoever is there: this one was met."""
+        """Put an endpoint that has completed a handshake into *new*, evicting the occupant of its position."""
         at = self._new_place(entry.endpoint, entry.source)
         holder = self._new.get(at[0], {}).get(at[1])
         if holder is not None:
@@ -390,12 +390,12 @@ class AddressBook:
     # --- bytes ------------------------------------------------------------------------------------------------------
 
     def keep_anchors(self, endpoints: Iterable[Endpoint]) -> None:
-        """The first two of these."""
+        """Keep the first two of these endpoints as anchors."""
         self.anchors = tuple(endpoints)[:_MOST_ANCHORS]
 
     def encode(self) -> bytes:
-        """To be kept: ``[1, secret, choices, [anchor, ...], [[endpoint, source, heard, called, met, failures, key,
-        is_tried, [bucket x 64 + place, ...]], ...]]``, entries by endpoint."""
+        """Encode the book as ``[1, secret, choices, [anchor, ...], [[endpoint, source, heard, called, met, failures,
+        key, is_tried, [bucket x 64 + place, ...]], ...]]``, entries by endpoint."""
         rows: list[Value] = []
         for endpoint, entry in sorted(self._entries.items()):
             times = (entry.heard_ms, entry.called_ms, entry.met_ms, entry.failures)

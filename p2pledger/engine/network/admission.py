@@ -1,4 +1,4 @@
-"""Who is let in: the profile of the network says so.
+"""Admission of peers and clients, by the network's profile.
 
     profile       nodes that take part in consensus     nodes that observe        clients
     public        any key                               any key                   any key

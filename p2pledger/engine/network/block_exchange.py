@@ -23,7 +23,7 @@ __all__ = ["Host", "Talk"]
 
 
 class Host(Protocol):
-    """What a talk may use of its peer."""
+    """The part of a ``Peer`` that a ``Talk`` may use."""
 
     has_news: bool
     now_ms: int
@@ -45,38 +45,38 @@ class Host(Protocol):
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None: ...
 
     def send_all(self, message: Message, *, bulk: bool = False, but: bytes = b"") -> None:
-        """To all nodes with which there are sessions, except the one with the key ``but``."""
+        """Send a message to all connected nodes except the one with the key ``but``."""
         ...
 
     def spread(self, message: Message) -> None:
-        """To all nodes of the network."""
+        """Send a message to all nodes of the network."""
         ...
 
     def put(self, *effects: Effect) -> None:
-        """For the shell."""
+        """Queue an effect for the shell."""
         ...
 
     def obey(self, effects: list[NodeEffect]) -> None:
-        """What the node has answered."""
+        """Carry out the effects that the node has returned."""
         ...
 
     def may_ask(self, session: PeerSession, items: int) -> bool:
-        """Whether this session's question is answered; who asks for more than its share is not."""
+        """Return whether this session's request is within its rate limit."""
         ...
 
     def standing(self) -> Status:
-        """Where this node is, for others."""
+        """Return this node's chain position, to be sent to peers."""
         ...
 
 
 class Talk(Protocol):
-    """One node's side of it."""
+    """One node's side of the block exchange."""
 
     is_lenient: bool
     """Whether an offence may be bad luck; otherwise the first one ends the session."""
 
     def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
-        """A message about blocks. ``sender``: who answers for it; not the session's key where it was relayed.
+        """Handle a message about blocks. ``sender`` is the accountable key, not the session's if it was relayed.
 
         PeerFault if it has no place here.
         """
@@ -88,7 +88,7 @@ class Talk(Protocol):
 
     @property
     def own_height(self) -> int:
-        """How far this node has got with what others may call final."""
+        """Return this node's height, for comparison with the final heights that peers claim."""
         ...
 
     def believed_height(self) -> int:
@@ -113,5 +113,5 @@ class Talk(Protocol):
         ...
 
     def obey(self, effect: consensus.Effect | Effect) -> None:
-        """What an engine of this family wants of other nodes."""
+        """Carry out an engine effect that concerns other nodes."""
         ...

@@ -24,7 +24,7 @@ _MOST_BLOCKS: Final = 2_048
 _MOST_BYTES: Final = 8 * 1_048_576
 _PATIENCE_MS: Final = 2_000
 _MOST_QUESTIONS: Final = 256
-"""The newest questions to one peer: an answer to one of them may come late, or twice, and is no offence."""
+"""The requests remembered for each peer. A late or repeated answer to one of them is not an offence."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class _Download:
     blocks: list[Block] = field(default_factory=list)
     size_bytes: int = 0
     then: bytes | None = None
-    """What was wanted of the same peer in the meantime: the newest of it."""
+    """The newest branch requested from the same peer during this download."""
 
 
 class Branches:
@@ -43,7 +43,7 @@ class Branches:
     def __init__(self) -> None:
         self._downloads: dict[bytes, _Download] = {}
         self._overdue: dict[bytes, _Download] = {}
-        """By peer, the last one that did not come in time. A peer that is only slow may still bring it."""
+        """By peer, the last download that timed out. A slow peer may still complete it."""
         self._asked: dict[bytes, list[bytes]] = {}
         """By peer, what it was asked for, oldest first."""
         self.given_up = 0
@@ -54,7 +54,7 @@ class Branches:
         return min((download.due_ms for download in self._downloads.values()), default=None)
 
     def want(self, key: bytes, block_id: bytes, now_ms: int) -> bytes | None:
-        """A branch of this peer is wanted; the block to ask it for, unless it is busy with another branch."""
+        """Want a branch from this peer. Return the block to request, unless a download from that peer is running."""
         download = self._downloads.get(key)
         if download is not None:
             if block_id != download.wanted:
@@ -76,7 +76,7 @@ class Branches:
         self._overdue.pop(key, None)
 
     def late(self, now_ms: int) -> None:
-        """Give up what did not come in time."""
+        """Abandon the downloads that have timed out."""
         for key, download in list(self._downloads.items()):
             if now_ms >= download.due_ms:
                 self._overdue[key] = self._downloads.pop(key)
@@ -85,7 +85,7 @@ class Branches:
     def came(
         self, key: bytes, datas: tuple[bytes, ...], now_ms: int, is_known: Callable[[bytes], bool]
     ) -> tuple[list[Block], bytes | None]:
-        """A piece came: the whole branch, oldest first, if it is complete; and what to ask this peer for next.
+        """Handle a piece. Return the whole branch, oldest first, if it is complete, and the next block to request.
 
         A piece that comes late is as good as one in time. PeerFault ``bad_branch`` where a block is not the parent of
         the one before it, or the first one is not what this peer was ever asked for.

@@ -1,8 +1,8 @@
-"""The transactions of a final block that a reader may have: his own, and those that concern him. Of others he is told
-what became of them, if he can name them.
+"""Serves the transactions of a final block that a reader may see: its own, and those that concern it. For other
+transactions it gets only the outcome, and must know their identifiers.
 
-Who may read everything gets whole batches instead (query ``batch``). Here each transaction is looked at, so it is done
-beside the node's main loop, over bytes that it has handed out.
+A reader with full access gets whole batches instead (query ``batch``). Here each transaction is looked at, so it is
+done beside the node's main loop, over bytes that it has handed out.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ _MOST_NAMED: Final = 4_096
 _PAGE_BYTES: Final = 524_288
 """With this many bytes of transactions a page is full."""
 _LINE_BYTES: Final = 64
-"""What the rest of a line takes."""
+"""The size of an entry without its transaction."""
 _BYTES_A_US: Final = 2
 """How fast transactions are looked at, for a guess of what an answer costs."""
 
 
 def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], TransactionsAnswer], int]:
-    """The work that answers, and its cost in microseconds. PeerFault for a question that cannot be answered."""
+    """Return the function that computes the answer, and its cost in microseconds. PeerFault for an invalid query."""
     fields = Fields(query.arguments, what="query transactions", count=3)
     height, first = fields.integer("height"), fields.integer("from")
     named = frozenset(fields.binaries("ids", 32, most=_MOST_NAMED))

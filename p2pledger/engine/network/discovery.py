@@ -1,4 +1,4 @@
-"""Whom to call: so many sessions that things can be relayed, and enough of them of this node's own choice.
+"""Peer discovery: keeps enough sessions for relaying, and enough of them outbound.
 
 Where the nodes of a network are written in nobody's configuration, a node starts with some *seeds* and asks whoever it
 has called for further addresses (messages 46 and 47). What it hears goes into the address book, which resists those who
@@ -47,14 +47,14 @@ _MOST_CALLS: Final = 8
 _FOREIGN: Final = frozenset(
     {"own_key", "wrong_network", "wrong_genesis", "unknown_wire_version", "malformed", "tls_failed"}
 )
-"""Codes of calls that found somebody who is none of us."""
+"""The codes of dials that found no valid peer of this network."""
 
 BlockContext = tuple[str, int]
-"""Host and port, as somebody is called."""
+"""The host and port to dial."""
 
 
 class _Call(Enum):
-    """What a call is for."""
+    """The purpose of a dial."""
 
     SESSION = 1
     TEST = 2
@@ -78,7 +78,7 @@ class Known:
 
 
 class Discovery:
-    """The calls of one node. ``bans``: whether behaving badly has consequences; not where all members are known."""
+    """Chooses the peers that one node dials. ``bans``: ban misbehaving peers; off where all members are known."""
 
     def __init__(
         self, book: AddressBook, *, seeds: Iterable[BlockContext] = (), degree: int, port: int = 0, bans: bool = True
@@ -90,10 +90,10 @@ class Discovery:
         self._quota = -(-2 * degree // 3)
         self._bans = bans
         self._seeds: dict[BlockContext, tuple[int, int]] = dict.fromkeys(seeds, (0, 0))
-        """(when it may be called again, how long it is left in peace after the next call in vain)"""
+        """For each seed: when it may be dialled again, and its backoff after the next failure."""
         self._sessions: dict[bytes, Known] = {}
         self._calls: dict[BlockContext, _Call] = {}
-        """Under way."""
+        """The dials in progress."""
         self._anchors = list(book.anchors)
         self._banned: dict[Endpoint, int] = {}
         self._look_at_ms = 0
@@ -102,12 +102,12 @@ class Discovery:
         self.due_ms = 0
         """When ``look`` is to be called."""
         self.changes = 0
-        """How often the book has changed: so its keeper knows when to write it."""
+        """The number of changes to the address book, so that its owner knows when to save it."""
 
     # --- what happens -----------------------------------------------------------------------------------------------
 
     def opened(self, key: bytes, remote: BlockContext, called: BlockContext | None, now_ms: int) -> str:
-        """A session with a node. Empty if it is to stay, else the code with which to end it at once."""
+        """Register a session with a node. Return "" to keep it, or else the code with which to end it."""
         other_end = Endpoint.of(*remote)
         endpoint = None if called is None else other_end
         call = None if called is None else self._calls.pop(called, None)
@@ -144,13 +144,13 @@ class Discovery:
         self._look_soon(now_ms)
 
     def offended(self, key: bytes, now_ms: int) -> None:
-        """The node behind a session did what no honest one does."""
+        """Record a protocol violation by a session's node."""
         known = self._sessions.get(key)
         if known is not None and known.endpoint is not None and self._bans:
             self._ban(known.endpoint, now_ms)
 
     def asked(self, key: bytes, port: int, now_ms: int) -> Addresses | None:
-        """A neighbour wants addresses, and tells where it listens. None where it has asked a moment ago."""
+        """Answer a neighbour's request for addresses, and note its port. Return None if it has just asked."""
         known = self._sessions.get(key)
         if known is None or (known.answered_ms is not None and now_ms - known.answered_ms < _ANSWER_EVERY_MS):
             return None
@@ -169,7 +169,7 @@ class Discovery:
         return Addresses(tuple(endpoint.encode() for endpoint in told if endpoint != known.endpoint))
 
     def answered(self, key: bytes, message: Addresses, now_ms: int) -> None:
-        """Addresses came. PeerFault ``unasked`` where nobody has asked, ``malformed`` for what is no address."""
+        """Store received addresses. Raises PeerFault ``unasked`` if none were requested, ``malformed`` if invalid."""
         known = self._sessions.get(key)
         if known is None:
             return
@@ -191,7 +191,7 @@ class Discovery:
     # --- what to do -------------------------------------------------------------------------------------------------
 
     def look(self, now_ms: int) -> tuple[list[Dial], list[tuple[bytes, WantAddresses]], list[bytes]]:
-        """When ``due_ms`` has come: whom to call, whom to ask, whom to leave in peace (``introduced``)."""
+        """Return the peers to dial, to ask for addresses and to disconnect (``introduced``). Call it at ``due_ms``."""
         dials: list[Dial] = []
         asks: list[tuple[bytes, WantAddresses]] = []
         for key, known in self._sessions.items():
@@ -223,7 +223,7 @@ class Discovery:
 
     @property
     def _lacks(self) -> int:
-        """How many sessions are to be called."""
+        """Return the number of sessions still to be dialled."""
         chosen = sum(it.is_dialled and not it.is_seed for it in self._sessions.values())
         return max(self._quota - chosen, self._degree - len(self._sessions), 0)
 
@@ -233,7 +233,7 @@ class Discovery:
         self._set_due()
 
     def _call(self, dials: list[Dial], now_ms: int) -> None:
-        """As many as are lacking; a seed only where there is nobody else."""
+        """Dial the missing number of peers. A seed is used only if there is no other address."""
         wanted = min(self._lacks, _MOST_CALLS) - len(self._calls)
         while wanted > 0:
             endpoint = self._anchor() or self.book.choose(now_ms, self._is_fit)
@@ -261,7 +261,7 @@ class Discovery:
         return None
 
     def _is_fit(self, entry: Entry) -> bool:
-        """Whether a session with it would be one more, and in a network group of its own."""
+        """Return whether the endpoint would be a new peer, in a network group of its own."""
         endpoint = entry.endpoint
         if entry.key in self._sessions or (endpoint.host, endpoint.port) in self._calls:
             return False
@@ -288,7 +288,7 @@ class Discovery:
         dials.append(Dial(*place))
 
     def _introduced(self) -> list[bytes]:
-        """Seeds that are not needed any more: they have everybody else to help."""
+        """Return the seeds that are no longer needed, so that they are free to serve other nodes."""
         seeds = [key for key, known in self._sessions.items() if known.is_seed and known.is_dialled]
         if not seeds or self._lacks or len(self._sessions) - len(seeds) < self._degree:
             return []

@@ -84,7 +84,7 @@ class Send(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Dial(Effect):
-    """Call whoever listens there, once. Answered by SessionOpened or by DialFailed."""
+    """Dial an address once. The shell answers with ``SessionOpened`` or ``DialFailed``."""
 
     host: str
     port: int

@@ -25,12 +25,12 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Base of what a peer is told."""
+    """Base class of a peer's events."""
 
 
 @dataclass(frozen=True, slots=True)
 class Started(Event):
-    """Once, before anything else."""
+    """The first event, sent once."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class Received(Event):
 
 @dataclass(frozen=True, slots=True)
 class TimedReceived(Received):
-    """The same from a shell that traces: when its first byte came, and when its last one."""
+    """``Received`` from a tracing shell, with the arrival times of the frame's first and last bytes."""
 
     begun_us: int
     came_us: int
@@ -103,7 +103,7 @@ class Computed(Event):
 
 @dataclass(frozen=True, slots=True)
 class RulesRead(Event):
-    """What the file of this node says of the next rules version (``server/rules_file.py``)."""
+    """The node's rules file names the next rules version (``server/rules_file.py``)."""
 
     signed: ActivateRules
 

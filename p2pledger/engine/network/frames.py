@@ -17,7 +17,7 @@ HEADER_BYTES: Final = 4
 HANDSHAKE_LIMIT_BYTES: Final = 4_096
 """Largest payload before the end of the handshake."""
 MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
-"""Largest payload afterwards."""
+"""The largest payload after the handshake."""
 
 
 def frame(payload: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""Who is at the other end: the first two frames each way (docs/reference/protocol/network.md).
+"""The handshake that identifies the other end: two frames each way (docs/reference/protocol/network.md).
 
     both sides          hello    = [1, [wire_version, ...], network_id, genesis_hash, node_key, role, name, signature]
     then both sides     accept   = [2, wire_version]        or   refuse = [3, code, sentence], and the session ends
@@ -52,7 +52,7 @@ __all__ = [
 ]
 
 WIRE_VERSIONS: Final = (3, 2, 1)
-"""What this program speaks, the best first."""
+"""The supported wire versions, the preferred one first."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64
 _MAX_SENTENCE_BYTES: Final = 512
@@ -158,7 +158,7 @@ def hello_message(genesis_hash: bytes, role: int, own_certificate: bytes, peer_c
 
 @dataclass(frozen=True, slots=True)
 class LocalEnd:
-    """What a program says of itself in every ``hello``. ``role`` is VALIDATOR, OBSERVER or CLIENT."""
+    """The identity that this end sends in every ``hello``. ``role`` is VALIDATOR, OBSERVER or CLIENT."""
 
     genesis_hash: bytes
     keypair: Keypair
@@ -171,7 +171,7 @@ class LocalEnd:
 
 
 class Handshake:
-    """One side of one handshake, without its bytes.
+    """One side of a handshake, without I/O.
 
     Send ``hello()``; give each payload that comes to ``receive`` and send what it returns, until ``identity`` is
     there. PeerFault: this side refuses, and ought to say so with ``refusal``. Refused: the other side did.
@@ -257,7 +257,7 @@ class Handshake:
                 raise PeerFault("hello came twice", code="malformed")
 
     def _check(self, hello: Hello) -> int:
-        """The wire version to speak."""
+        """Validate the other end's ``hello``, and return the wire version to use."""
         local = self._local
         if hello.role not in (VALIDATOR, OBSERVER, CLIENT):
             raise PeerFault(f"role {hello.role} is unknown", code="unknown_role")

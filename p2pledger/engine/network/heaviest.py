@@ -35,11 +35,11 @@ from p2pledger.primitives.hashing import ZERO_HASH
 __all__ = ["HeaviestTalk"]
 
 _LOOK_AROUND_SLOTS: Final = 10
-"""Most slots for which a node that starts looks around before it makes blocks."""
+"""The most slots for which a starting node waits for its peers before it produces blocks."""
 
 
 class HeaviestTalk(Talk):
-    """One node's side of it."""
+    """One node's side of the block exchange in the chain family."""
 
     is_lenient = True
 
@@ -178,7 +178,7 @@ class HeaviestTalk(Talk):
             self._begin_to_produce()
 
     def _fetch_heads(self) -> None:
-        """What others follow and this node does not know: it was told when the session opened. Asked for once."""
+        """Request, once, the unknown heads that peers reported when their sessions opened."""
         for session in self._host.nodes.values():
             if session.head != ZERO_HASH and not self._is_far_ahead(session):
                 head, session.head = session.head, ZERO_HASH
@@ -186,7 +186,7 @@ class HeaviestTalk(Talk):
                     self._want_branch(session, head)
 
     def _begin_to_produce(self) -> None:
-        """When this node has heard of enough validators of the genesis where they are, and has caught up with them.
+        """Start producing once enough genesis validators have reported their heights, and this node has caught up.
 
         Or after some slots in any case, for they may be gone.
         """
@@ -233,7 +233,7 @@ class HeaviestTalk(Talk):
                 raise AssertionError(f"nobody obeys {effect!r}")
 
     def _announce(self, block: Block) -> None:
-        """To those who do not have it yet, as far as is known."""
+        """Announce a block to the peers that are not known to have it."""
         payload = BlockMessage(block.encode()).encode()
         for session in self._host.nodes.values():
             if session.learns(block.id):

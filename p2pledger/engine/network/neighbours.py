@@ -1,4 +1,4 @@
-"""Who has a session with whom in a network whose nodes know a few neighbours each.
+"""The session graph of a network in which each node has only a few neighbours.
 
 Rings: in each, the nodes stand in an order that a hash of salt, ring and key decides, and everybody knows the two
 beside it. One ring connects all; a few of them, each in another order, make a graph of small diameter in which the loss

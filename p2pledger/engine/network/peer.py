@@ -1,4 +1,4 @@
-"""A peer: a node and its sessions. ``step(event, now_ms) -> effects`` is the whole of it.
+"""A peer: a node and its sessions. Its interface is ``step(event, now_ms) -> effects``.
 
 Around the node it keeps
 
@@ -147,20 +147,20 @@ __all__ = ["Peer"]
 INLINE_US: Final = 1_000
 """The server's ``inline_us``."""
 _TOLD_PER_MESSAGE: Final = 4_096
-"""Most transactions of which a client is told in one message."""
+"""The most transaction outcomes in one message to a client."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
-"""Messages that change nothing here, but perhaps in the node, which knows that itself."""
+"""Messages that change only the node, which tracks its own changes."""
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
 _SOMEBODY: Final = bytes(32)
 """The sender of a relayed payload. A node that relays one vouches only for its encoding."""
 _RELAYED: Final = 0
-"""The topic of what is said for the first time."""
+"""The relay topic of a message's first transmission."""
 _REPEATS: Final = 255
-"""Topics above that one: what is said again has to be another payload, or who has heard it would not pass it on."""
+"""The number of topics for retransmissions. A repeat must be a new payload, or relays would drop it as a duplicate."""
 _MOST_TOLD: Final = 1_024
-"""Most payloads of which it is remembered that they were relayed from here."""
+"""The most payloads that are remembered as sent from this node."""
 
 
 class Peer:
@@ -236,7 +236,7 @@ class Peer:
         self._trials: list[tuple[PeerSession, Query, Finish]] = []
         """The queries that run programs. Only the first is computed, so that the other workers serve consensus."""
         self.has_news = False
-        """Something has happened since it looked around that may have to do with more than the node."""
+        """Whether an event since the last ``look_around`` may have changed more than the node."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._dispersal = Dispersal(self, self._take_batch, is_enabled=self._routes is not None and not degree)
@@ -332,10 +332,10 @@ class Peer:
     # --- the entry point ------------------------------------------------------------------------------------------
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
-        """One event, at one time. The effects are to be obeyed in order.
+        """Process one event at the given time. The returned effects must be executed in order.
 
-        ``more``: another event follows at once, or ``look_around``. What does not answer this one event, but follows
-        from the state, is left to that: a node in a crowd looks around once for all that came together.
+        ``more``: another event follows at once, or ``look_around``. Effects that follow from the state rather than from
+        this event are deferred until then, so a busy node computes them once for the whole group.
         """
         self.now_ms = now_ms
         if type(event) is not Received and type(event) is not Computed:
@@ -375,7 +375,7 @@ class Peer:
         return self.look_around(now_ms)
 
     def look_around(self, now_ms: int) -> list[Effect]:
-        """What follows from the state, after the last of the events that came together."""
+        """Return the effects that follow from the state. Call it after the last of a group of events."""
         self.now_ms = now_ms
         if self.node.has_news or self.has_news:
             self.has_news = False
@@ -431,7 +431,7 @@ class Peer:
                     self._disconnect(session, *refusal)
 
     def _meet(self, event: SessionOpened) -> None:
-        """Somebody is there: to stay, or, if this node only wanted to know whether it is, to be left again."""
+        """Register a new session with a node, or end it at once if it only tested that the node is reachable."""
         session = PeerSession(event.session, event.identity)
         if self._discovery is not None and not session.is_client:
             code = self._discovery.opened(session.key, (event.host, event.port), event.called, self.now_ms)
@@ -468,7 +468,7 @@ class Peer:
         return self._relay is not None
 
     def standing(self) -> Status:
-        """Where this node is, for others."""
+        """Return this node's chain position, to be sent to peers."""
         node, head = self.node, self.node.head.entry.block
         return Status(node.final_height, node.final_block.id, node.view, head.height, head.id)
 
@@ -494,7 +494,7 @@ class Peer:
                 self._last_votes.closed(session)
 
     def put(self, *effects: Effect) -> None:
-        """For the shell."""
+        """Queue an effect for the shell."""
         self._out += effects
 
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None:
@@ -505,10 +505,10 @@ class Peer:
         self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
 
     def spread(self, message: Message, *, bulk: bool = False) -> None:
-        """To all nodes of the network, whether there are sessions with them or not.
+        """Send a message to all nodes of the network, connected or not.
 
-        What this node has said before it says again because somebody may not have heard it: on the other side of a
-        partition, say, that is over. Its neighbours have, so it goes out under the topic of the second.
+        A message is repeated because some node may have missed it, as during a partition. The neighbours have seen it,
+        so the repeat uses a topic derived from the current second.
         """
         if self._relay is None:
             self.send_all(message, bulk=bulk)
@@ -547,7 +547,7 @@ class Peer:
                     self._relay.accept(delivery)
 
     def _tend_relay(self) -> None:
-        """Its heartbeat, where it has something to do; and what it wants to say."""
+        """Run the relay's heartbeat if it has work, and send its output."""
         relay = self._relay
         if relay is None:
             return
@@ -567,7 +567,7 @@ class Peer:
         relay.out.clear()
 
     def _discover(self) -> None:
-        """When it is time: call, ask for addresses, leave seeds in peace."""
+        """Run discovery if it is due: dial peers, request addresses, and disconnect from seeds."""
         discovery = self._discovery
         if discovery is None or self.now_ms < discovery.due_ms:
             return
@@ -738,7 +738,7 @@ class Peer:
         self.obey(self.node.receive_batch(message.data, sender, wanted=wanted, now_ms=self.now_ms, digest=digest))
 
     def may_ask(self, session: PeerSession, items: int) -> bool:
-        """Whether this session's question is answered; who asks for more than its share is not."""
+        """Return whether this session's request is within its rate limit."""
         if session.allowance.take(items, self.now_ms):
             return True
         self._refused_questions += 1

@@ -17,12 +17,12 @@ LIMIT_POINTS: Final = 100
 _OFFENCE_POINTS: Final = 25
 _LUCK_POINTS: Final = 5
 _MOST_LUCK_POINTS: Final = 45
-"""More than this nobody gets for what may be luck: it neither ends a session nor keeps anybody away."""
+"""The cap on points for accidental offences. It is too low to end a session or to ban a peer."""
 _FADE_MS: Final = 2_000
 """In this time one point is forgotten."""
 _REMEMBERED: Final = 1_024
 _PERHAPS_LUCK: Final = frozenset({"from_the_future", "below_final"})
-"""What a node may send whose clock is a little off, or that was away for long."""
+"""The offences that a slightly wrong clock or a long absence can cause."""
 
 
 @dataclass(slots=True)
@@ -32,12 +32,12 @@ class _Record:
 
 
 class Conduct:
-    """Points by node key, for the worst 1,024."""
+    """The misbehaviour points of the 1,024 worst peers, by node key."""
 
     def __init__(self) -> None:
         self._records: dict[bytes, _Record] = {}
         self.offences = 0
-        """All that were ever counted."""
+        """The total number of offences counted."""
 
     def points(self, key: bytes, now_ms: int) -> int:
         record = self._records.get(key)

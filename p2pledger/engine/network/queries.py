@@ -51,7 +51,7 @@ _HEAVY: Final = ("transactions", "snapshot", LOG)
 """Queries whose answers read a whole block, or from the disk."""
 _REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
 FAILED: Final = "failed"
-"""Code of what this program should have answered and could not."""
+"""The error code of a query that failed because of a bug in this node."""
 CHECK: Final = "check"
 """The kind of a call of pre-trade checks. Its answer is advice and no promise, so it waits for nothing."""
 RECENT: Final = "recent"
@@ -62,7 +62,7 @@ _CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """Where a node stands, for people and programs."""
+    """A node's status, as reported to clients."""
 
     name: str
     final_height: int
@@ -76,7 +76,7 @@ class NodeStatus:
     catching_up: bool
     transactions_final: int
     batches_dropped: int
-    """Of makers whose lanes were full."""
+    """Batches dropped because their makers' lanes were full."""
     engine: str
     profile: str
     head_height: int
@@ -91,7 +91,7 @@ class NodeStatus:
     offences: int
 
     def answer(self) -> answers.NodeStatus:
-        """What a client is told."""
+        """Return the status as the response for a client."""
         return answers.NodeStatus(
             name=self.name,
             final_height=self.final_height,
@@ -128,7 +128,7 @@ def is_check(payload: bytes) -> bool:
 
 
 def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
-    """What ``work`` answers. Questions only read: a fault of this program in one costs the answer, and not the node."""
+    """Return the result of ``work``, or ``FAILED``. Queries only read, so a bug in one must not stop the node."""
     try:
         return work()
     except P2PLedgerError:
@@ -193,7 +193,7 @@ def reader_of(node: Node, key: bytes, session: str) -> Access:
 
 
 def _block(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
-    """The receipts of all its transactions go to those who may read everything."""
+    """Answer the query ``block``. Only readers with full access get the receipts."""
     found = _whole_block(node, fields.integer("height"))
     return found if reader.reads_all else replace(found, codes=b"")
 
@@ -282,7 +282,7 @@ def _proofs(node: Node, fields: Fields, reader: Access) -> answers.ProofsAnswer:
 
 
 def _place(fields: Fields, reader: Access) -> tuple[int, bytes]:
-    """A table and a key in it."""
+    """Parse a table and a key from a query's arguments."""
     table, key = fields.integer("table", most=63), fields.binary("key", most=128)
     if KEY_WIDTHS.get(table) != len(key):
         raise NoAnswer("bad_arguments", f"table {table} has no keys of {len(key)} bytes")
@@ -314,7 +314,7 @@ def _head(node: Node, fields: Fields, reader: Access) -> answers.HeadAnswer:
 
 
 def _forks(node: Node, fields: Fields, reader: Access) -> answers.ForksAnswer:
-    """The last reorganisations, newest last. Which transactions fell out, those learn who may read everything."""
+    """Return the last reorganisations, newest last. Only readers with full access get the reverted transactions."""
     return answers.ForksAnswer(
         tuple(
             [
@@ -353,7 +353,7 @@ def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> 
 
 
 def _told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], Answer], int]:
-    """What ``transactions_told`` says, or why it says nothing."""
+    """Return the result of ``transactions_told``, or the reason for its refusal."""
 
     def refused(fault: PeerFault | Pruned | Damaged) -> Answer:
         code = "bad_arguments" if fault.code == "malformed" else fault.code
@@ -375,7 +375,7 @@ def _told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], Answer
 
 
 def _index(node: Node, fields: Fields, reader: Access) -> IndexAnswer:
-    """Where to ask about the past."""
+    """Return the port of the node's history index."""
     if node.index_port is None:
         raise NoAnswer(
             "no_index", "this node keeps no history index: ask a node that has one, or start one with --index"

@@ -24,7 +24,7 @@ class Allowance:
     _at_ms: int = 0
 
     def take(self, items: int, now_ms: int) -> bool:
-        """Whether so many items may be sent now; at least one is counted."""
+        """Take tokens for this many items, at least one. Return whether they may be sent now."""
         self._tokens_ms = min(_MOST * 1_000, self._tokens_ms + (now_ms - self._at_ms) * _PER_S)
         self._at_ms = now_ms
         cost_ms = max(1, items) * 1_000

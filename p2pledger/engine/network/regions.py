@@ -1,4 +1,4 @@
-"""How far it is between places of the world, as somebody measured it: round trips between regions of one large cloud.
+"""Measured round-trip times between the regions of one large cloud provider.
 
 Source: medians (p50) of TCP round trips between the regions of Amazon Web Services as published by CloudPing
 (https://www.cloudping.co), in the copy that the commonware estimator carries (commonwarexyz/monorepo,

@@ -55,15 +55,15 @@ __all__ = ["HEARTBEAT_MS", "Delivery", "Neighbour", "Outgoing", "Relay", "RelayC
 HEARTBEAT_MS: Final = 500
 _MOST_SEEN: Final = 65_536
 _SEEN_MS: Final = 120_000
-"""So long an id is known again."""
+"""How long a payload's id is remembered for detecting duplicates."""
 _MOST_KNOWN: Final = 8_192
-"""Ids of which is remembered that a neighbour has them."""
+"""The most ids that are remembered as held by one neighbour."""
 _MOST_KEPT_BYTES: Final = 64 * 1_048_576
 _KEEP_MS: Final = 30_000
 _MOST_COMING_BYTES: Final = 64 * 1_048_576
 _MOST_COMING_OF_ONE: Final = 16
 _MOST_COMING_OF_ONE_BYTES: Final = MAX_PAYLOAD_BYTES
-"""A quarter of the room, so that nobody who begins payloads and does not send them keeps out those of others."""
+"""One neighbour's share of the buffer: a quarter, so that its unfinished payloads cannot block those of others."""
 _MOST_WANTED: Final = 8_192
 _MOST_WANTED_OF_ONE: Final = 2_048
 _PATIENCE_MS: Final = 1_000
@@ -99,7 +99,7 @@ class Outgoing:
 
 @dataclass(slots=True)
 class RelayCounters:
-    """Since the node started."""
+    """The relay's counters since the node started."""
 
     published: int = 0
     delivered: int = 0
@@ -110,7 +110,7 @@ class RelayCounters:
     asked: int = 0
     broken_promises: int = 0
     refused: int = 0
-    """Announced, begun or asked for, and not taken or not answered for want of room."""
+    """Announcements, heads and requests that were refused for lack of room."""
 
 
 @dataclass(slots=True)
@@ -147,7 +147,7 @@ class _Kept:
 
 @dataclass(slots=True)
 class _Coming:
-    """A large payload of which the head is here."""
+    """A large payload that is being received. Its head has arrived."""
 
     head: PayloadHead
     source: bytes
@@ -159,7 +159,7 @@ class _Coming:
 
 @dataclass(slots=True)
 class _Wanted:
-    """An announced payload that was asked for, of the last of those who were tried; the others in line."""
+    """A requested payload, with the neighbours that were tried (the last is current) and those still to try."""
 
     asked: bytes
     due_ms: int
@@ -214,7 +214,7 @@ class Relay:
             self._link(key, neighbour)
 
     def closed(self, key: bytes) -> None:
-        """It is over: whatever was expected from there is asked of others."""
+        """Remove a neighbour, and request the payloads that it owed from others."""
         self.neighbours.pop(key, None)
         for identifier, wanted in list(self._wanted.items()):
             if wanted.asked == key:
@@ -308,7 +308,7 @@ class Relay:
         return []
 
     def accept(self, delivery: Delivery) -> None:
-        """What was delivered was found in order: it is passed on, where this node relays."""
+        """Mark a delivered payload as valid, and forward it if this node relays."""
         if self._relays:
             # The others have heard of a large payload by its head.
             self.push(delivery, self._linked() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ())
@@ -328,7 +328,7 @@ class Relay:
                     self._send(key, message, bulk=True)
 
     def reject(self, delivery: Delivery) -> None:
-        """What was delivered was not in order: nobody gets it from here, and who brought it is thought less of."""
+        """Mark a delivered payload as invalid: do not forward it, and lower its sender's score."""
         kept = self._kept.pop(delivery.id, None)
         if kept is not None:
             self._kept_bytes -= kept.size_bytes
@@ -401,7 +401,7 @@ class Relay:
         neighbour.score = min(neighbour.score + 1, _MOST_SCORE)
 
     def _keep(self, identifier: bytes, messages: tuple[Message, ...], size_bytes: int) -> None:
-        """It is seen, and kept for a while for those who ask."""
+        """Mark a payload as seen, and cache it to answer requests."""
         self._forget(identifier)
         self._seen.pop(identifier, None)
         if len(self._seen) >= _MOST_SEEN:
@@ -424,7 +424,7 @@ class Relay:
     # --- asking and answering ---------------------------------------------------------------------------------------
 
     def _hear_of(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
-        """A neighbour has it. The first who says so is asked, the others if that one does not keep its promise."""
+        """Handle an announcement. The first announcer is asked for the payload; later ones are fallbacks."""
         if self._was_seen(identifier) or neighbour.score < self._shunned_below:
             return
         wanted = self._wanted.get(identifier)
@@ -442,7 +442,7 @@ class Relay:
         neighbour.owes += 1
 
     def _forget(self, identifier: bytes) -> None:
-        """It is here, or nobody brings it."""
+        """Stop requesting a payload that has arrived, or that no neighbour delivers."""
         wanted = self._wanted.pop(identifier, None)
         if wanted is not None:
             self._owes_less(wanted.asked)
@@ -456,7 +456,7 @@ class Relay:
             neighbour.owes -= 1
 
     def _ask(self, identifier: bytes, key: bytes) -> None:
-        """For what is missing of it."""
+        """Request the missing parts of a payload."""
         coming, first = self._coming.get(identifier), 0
         if coming is not None:
             coming.source = key
@@ -465,7 +465,7 @@ class Relay:
         self._send(key, WantPayload(identifier, first))
 
     def _ask_next(self, identifier: bytes, wanted: _Wanted) -> None:
-        """The one who was asked did not bring it: the next in line, or nobody until it is announced again."""
+        """Ask the next announcer after a failed request. If none is left, wait for a new announcement."""
         while wanted.others:
             key = wanted.others.pop(0)
             neighbour = self.neighbours.get(key)
@@ -535,7 +535,7 @@ class Relay:
             self._tend_mesh()
 
     def _announce(self) -> None:
-        """What came lately, to everybody who is not known to have it."""
+        """Announce recent payloads to the neighbours that are not known to have them."""
         fresh = [identifier for row in self._fresh for identifier in row]
         self._fresh = [[], *self._fresh[:-1]]
         if not fresh:
@@ -567,7 +567,7 @@ class Relay:
                 self._unlink(key, self.neighbours[key])
 
     def _own_calls_lacking(self, linked: list[bytes]) -> list[bytes]:
-        """Nodes that this one called, to be linked so that a third of the degree are of its own choice."""
+        """Return the outbound neighbours to link, so that a third of ``degree`` are chosen by this node."""
         lacking = self._degree // 3 - sum(self.neighbours[key].is_dialled for key in linked)
         if lacking <= 0:
             return []
@@ -578,7 +578,7 @@ class Relay:
         return not it.is_linked and it.not_before_ms <= self._now_ms and it.score >= self._shunned_below
 
     def _shuffled(self, keys: list[bytes]) -> list[bytes]:
-        """In an order that nobody else can choose, and that is the same in every replay."""
+        """Shuffle in an order that peers cannot influence, and that is the same in every replay."""
         self._choices += 1
         salt = self._key + self._choices.to_bytes(8, "big")
         return sorted(keys, key=lambda key: sha256(salt + key).digest())

@@ -55,7 +55,7 @@ class PeerSession:
         return self.identity.role == CLIENT
 
     def learns(self, block_id: bytes) -> bool:
-        """The other end has this block now, from us or from elsewhere. False if that was known before."""
+        """Record that the other end has this block. Return False if that was already known."""
         if block_id in self._known:
             return False
         if len(self._known) >= _KNOWN_BLOCKS:

@@ -42,13 +42,13 @@ TURN_BYTES: Final = 65_536
 _LARGEST_WINDOW_BYTES: Final = 4 * 1_048_576
 """About what a kernel sets aside for a connection."""
 _TELLING_PACKETS: Final = 3
-"""So many packets behind a lost one, and the sender learns of it."""
+"""The number of packets after a lost one that trigger a fast retransmit."""
 _TIMER_US: Final = 200_000
 _MOST_REPEATS: Final = 6
 
 
 class Chance(Protocol):
-    """Where draws come from: ``random.Random``."""
+    """A random generator, such as ``random.Random``."""
 
     def random(self) -> float:
         """At least 0, less than 1."""
@@ -70,7 +70,7 @@ class LinkShape:
 
     @property
     def round_trip_us(self) -> int:
-        """The usual one, without waiting for bandwidth."""
+        """The round-trip time, without queueing for bandwidth."""
         return 2 * self.latency_us + self.jitter_us
 
     @property
@@ -110,7 +110,7 @@ class Uplink:
         return -(-self._free_ns // 1_000)
 
     def set_rate(self, bytes_per_s: int) -> None:
-        """From now on; what was waiting at the old rate does not wait any more."""
+        """Change the rate, and clear the backlog that was queued at the old rate."""
         self.bytes_per_s, self._free_ns = bytes_per_s, 0
 
 
@@ -135,7 +135,7 @@ class Link:
         self._line = Uplink(self.shape.bytes_per_s)
 
     def send(self, now_us: int, size_bytes: int) -> Passage:
-        """Put so many bytes on their way."""
+        """Send this many bytes, and return their departure and arrival times."""
         shape = self.shape
         departure_us = self._through_window(now_us, size_bytes) if shape.window else self._leave(now_us, size_bytes)
         travel_us = shape.latency_us
@@ -157,7 +157,7 @@ class Link:
     # --- loss -------------------------------------------------------------------------------------------------------
 
     def _repair_us(self, size_bytes: int) -> int:
-        """How much later the piece is whole, because of what was lost of it; 0 most of the time."""
+        """Return the delay that retransmissions add to a piece; usually 0."""
         loss, shape = self.shape.loss, self.shape
         packets = -(-size_bytes // SEGMENT_BYTES)
         first = self._first_lost(packets)
@@ -213,7 +213,7 @@ class Link:
         return departure_us
 
     def _confirm(self, time_us: int) -> None:
-        """What is acknowledged by then leaves room; and the window grows, if it was needed."""
+        """Apply the acknowledgements up to this time, and grow the window if it was fully used."""
         while self._unconfirmed and self._unconfirmed[0][0] <= time_us:
             _, size_bytes, in_use = self._unconfirmed.popleft()
             self._unconfirmed_bytes -= size_bytes

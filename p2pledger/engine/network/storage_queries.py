@@ -19,7 +19,7 @@ _MOST_NUMBER: Final = 2**62
 
 
 def storage_told(node: Node, fields: Fields, reader: Access) -> StorageAnswer:
-    """A snapshot is offered once the block above it, which carries its root, is final."""
+    """Answer the query ``storage``. A snapshot is offered once the next block, which has its root, is final."""
     first, final = node.retention.first_height, node.final_height
     offered = [snapshot for snapshot in node.retention.snapshots() if first <= snapshot[0] < final]
     return StorageAnswer(first, final, tuple(offered[:MOST_SNAPSHOTS]))
@@ -40,7 +40,7 @@ def turns_told(node: Node, fields: Fields, reader: Access) -> TurnsAnswer:
 
 
 def chunk_told(query: Query, node: Node, reader: Access) -> ChunkAnswer:
-    """For those who may have all batches, from which the whole state follows anyway."""
+    """Serve a snapshot chunk to a reader with access to all batches, from which the state follows anyway."""
     fields = Fields(query.arguments, what="query snapshot", count=2)
     height, cursor = fields.integer("height"), fields.integer("cursor", most=_MOST_NUMBER)
     if not reader.reads_all:

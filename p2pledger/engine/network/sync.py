@@ -70,7 +70,7 @@ def require_linked(blocks: list[Block]) -> None:
 
 @dataclass(slots=True)
 class Sync:
-    """``is_proved``: pieces carry certificates (simplex). All else is the state of the one wish."""
+    """The state of the one outstanding sync request. ``is_proved``: pieces carry certificates (Simplex)."""
 
     is_proved: bool
     due_ms: int = 0
@@ -175,7 +175,7 @@ class Sync:
         now_ms: int,
         is_executed: Callable[[bytes], bool],
     ) -> bool:
-        """Whether the outstanding wish is fulfilled or given up."""
+        """Return whether the outstanding request is complete or abandoned."""
         if self._awaited is not None and is_executed(self._awaited):
             self._awaited = None
             return True

@@ -1,4 +1,4 @@
-"""One file that says what lies between nodes: ``network.toml``, for the simulator, local clusters and several hosts.
+"""The network manifest, ``network.toml``: the links between nodes in the simulator, in clusters and across hosts.
 
     [network]                        # the default of every link
     latency_ms = 0.0                 # one way
@@ -56,7 +56,7 @@ class Region:
 
 @dataclass(frozen=True, slots=True)
 class Override:
-    """What is said of the links between two regions or nodes; None where nothing is said."""
+    """The settings for the links between two regions or nodes; None for a setting that is not given."""
 
     between: tuple[str, str]
     latency_us: int | None = None
@@ -67,14 +67,14 @@ class Override:
     cut: bool | None = None
 
     def applied_to(self, shape: LinkShape) -> LinkShape:
-        """The shape with what is said here in the place of what was said before."""
+        """Return the shape with these settings applied."""
         said = {name: getattr(self, name) for name in ("latency_us", "jitter_us", "bytes_per_s", "loss", "window")}
         return replace(shape, **{name: value for name, value in said.items() if value is not None})
 
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """What a manifest says. ``default`` is the shape of a link of which nothing else is said."""
+    """A parsed manifest. ``default`` is the shape of a link without overrides."""
 
     default: LinkShape = UNSHAPED
     uplink_bytes_per_s: int = 0
@@ -97,7 +97,7 @@ class Topology:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """Those that stand in a region, in the order of the file; then those that only links name."""
+        """Return the names of the nodes in regions, in file order, and then those that only links name."""
         named = [node for region in self.regions for node in region.nodes]
         regions = {region.name for region in self.regions}
         named += [name for override in self.overrides for name in override.between if name not in regions]
@@ -119,7 +119,7 @@ class Topology:
         return "" if region is None else region.name
 
     def shape(self, source: str, target: str) -> LinkShape:
-        """What a stream from one node to another goes through, behind the uplink of the first."""
+        """Return the shape of the link from one node to another, without the sender's uplink."""
         shape = self.default
         one, other = self.region_of(source), self.region_of(target)
         distance_ms = one_way_ms(one, other)
@@ -172,7 +172,7 @@ class Topology:
         return "\n".join(lines) + "\n"
 
     def _overrides(self, one: str, other: str) -> list[Override]:
-        """Those that concern two nodes, the least special first."""
+        """Return the overrides that apply to two nodes, the least specific first."""
         regions, nodes = {self.region_of(one), self.region_of(other)}, {one, other}
         by_region = [override for override in self.overrides if set(override.between) == regions]
         return by_region + [override for override in self.overrides if set(override.between) == nodes]
@@ -300,12 +300,12 @@ def _check_keys(values: Iterable[str], keys: Sequence[str], place: str) -> None:
 
 
 def _quoted(value: str | Sequence[str]) -> str:
-    """A string, or a list of them, as TOML: JSON is that too, where it leaves letters as they are."""
+    """Format a string or a list of strings as TOML. JSON is valid TOML if non-ASCII letters are not escaped."""
     return json.dumps(value, ensure_ascii=False)
 
 
 def _written(said: Mapping[str, Any]) -> list[str]:
-    """The lines of a table that say what is said of links, but for their bandwidth."""
+    """Return the TOML lines of a link's settings, except its bandwidth."""
     lines = [f"{name}_ms = {us / 1_000!r}" for name in ("latency", "jitter") if (us := said[f"{name}_us"]) is not None]
     if said["loss"] is not None:
         lines.append(f"loss = {said['loss']!r}")
@@ -343,13 +343,13 @@ class NodeLinks:
         self._uplink = Uplink(self.topology.uplink(self.name))
 
     def trouble(self, trouble: Trouble) -> None:
-        """These faults from now on, and no others. Links have to be made anew."""
+        """Replace the injected faults. Links must be created again to apply them."""
         self._trouble = trouble
         own = trouble.uplink_bytes_per_s
         self._uplink.set_rate(self.topology.uplink(self.name) if own is None else own)
 
     def shape(self, target: str) -> LinkShape:
-        """What a stream from here to another node goes through."""
+        """Return the shape of the link from this node to another."""
         shape = self.topology.shape(self.name, target)
         loss = shape.loss + (1.0 - shape.loss) * self._trouble.losses.get(target, 0.0)
         return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0), loss=loss)

@@ -1,4 +1,4 @@
-"""When what happened to which batch and block: rows that a tracing node writes, and what a set of them tells.
+"""The trace format, which records when each batch and block reached each stage, and its analysis.
 
 A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time: clocks are above this layer.
 The server writes a line for each, with the time at which it obeyed the mark, by a clock that all processes of one
@@ -52,7 +52,7 @@ class Moment:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """What one node wrote. ``is_full``: it would have written more."""
+    """One node's trace. ``is_full``: it was cut off at the size limit."""
 
     name: str
     key: bytes
@@ -147,7 +147,7 @@ class Timelines:
         return tuple(item for _, item in sorted(made) if item in self._blocks)
 
     def first(self, name: str, stage: str, item: bytes) -> int | None:
-        """Microseconds of the machine's clock; None if it never came so far there.
+        """Return when a node first reached a stage, in microseconds of the machine's clock; None if it never did.
 
         What happens to a batch after it was checked, happens to the block that names it.
         """

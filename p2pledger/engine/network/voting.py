@@ -46,11 +46,11 @@ from p2pledger.primitives.faults import Faults
 __all__ = ["VotingTalk"]
 
 _CERTIFICATES_COST: Final = 64
-"""What an answer with certificates counts, in items."""
+"""The rate-limit cost of an answer with certificates, in items."""
 
 
 class VotingTalk(Talk):
-    """One voter's, or observer's, side of it."""
+    """A validator's or observer's side of the block exchange under Simplex."""
 
     is_lenient = False
 
@@ -98,7 +98,7 @@ class VotingTalk(Talk):
                 raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
 
     def show(self, session: PeerSession, block: Block) -> None:
-        """Nobody announces blocks here: only what was asked for is of use."""
+        """Accept a block only if it was requested. Simplex does not announce blocks."""
         if self._blocks.got(block.id):
             self._tell(consensus.BlockArrived(block))
 
@@ -109,7 +109,7 @@ class VotingTalk(Talk):
         return Certificate.decode(data, repeats=self._faults.double_counted_signer)
 
     def _heed_epoch(self, session: PeerSession, epoch: int) -> None:
-        """Who speaks of an epoch says that the one before is over: its last block is final there."""
+        """Infer from a message's epoch that its sender has finalised the last block of the previous epoch."""
         begins_above = self._node.epochs.last_height(epoch - 1) if epoch else None
         if begins_above is not None and begins_above > session.final_height:
             session.final_height = begins_above

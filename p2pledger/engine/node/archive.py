@@ -1,4 +1,4 @@
-"""What a node may read back from what it has made durable. The shell's store and the simulator's disk offer it."""
+"""The interface for reading a node's durable records. The server's store and the simulator's disk implement it."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class EmptyArchive:
 
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """What the disk remembers when a node starts again. All bytes are canonical encodings.
+    """The records that a node recovers from its disk at a restart. All bytes are canonical encodings.
 
     ``votes`` are the node's own; ``certificates`` those not superseded, with the newest finalisation; ``blocks`` those
     that are not final, parents first; ``batches`` the signed ones that no final block orders. ``may_vote`` is False

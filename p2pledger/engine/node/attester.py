@@ -30,7 +30,7 @@ __all__ = ["Attester"]
 
 _EVERY_MS: Final = 60_000
 _GROWTH: Final = 8
-"""An attestation is renewed sooner when so many times as many blocks are measured: a short burst counts, too."""
+"""An attestation is renewed early when the number of measured blocks has grown by this factor, to catch bursts."""
 _MOST_SAMPLES: Final = 32_768
 
 

@@ -20,7 +20,7 @@ __all__ = ["Makers"]
 
 
 class Makers:
-    """The rule of one network."""
+    """Decides who may create batches in one network."""
 
     def __init__(self, genesis: Genesis, epochs: Epochs) -> None:
         self._is_public = genesis.profile == "public"

@@ -23,7 +23,7 @@ _PIECES: Final = 5
 def cut(
     transactions: list[bytes], segments: Sequence[Segment], works: Sequence[int], limits: BlockLimits
 ) -> Iterator[tuple[list[bytes], tuple[Segment, ...]]]:
-    """The transactions in their order, in pieces of at least one, each with the clients that they came from."""
+    """Split transactions, in order, into non-empty batches, each with the clients that submitted them."""
     sizes, sums = [0, *accumulate(map(len, transactions))], [0, *accumulate(works)]
     start = 0
     while start < len(transactions):

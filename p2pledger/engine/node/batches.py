@@ -35,7 +35,7 @@ __all__ = [
 ]
 
 _STRANGERS_LANES: Final = 4
-"""All strangers together may fill as much as so many makers."""
+"""The number of lanes that all makers outside the genesis share."""
 _RECENT_HEIGHTS: Final = 64
 _RECENT_BYTES: Final = 64 * 1024 * 1024
 _SIGNATURE_HEAD: Final = b"\xc4\x40"
@@ -119,7 +119,7 @@ def signed_columns(data: bytes, network_id: bytes, parameters: Parameters) -> co
 
 
 def maker_of(data: bytes, network_id: bytes, parameters: Parameters) -> tuple[bytes, int] | None:
-    """Who has signed a batch, and in which epoch; None as for ``signed_columns``."""
+    """Return a batch's signer and epoch; None if it is malformed or unsigned."""
     columns = signed_columns(data, network_id, parameters)
     return None if columns is None else (columns.maker, columns.epoch)
 
@@ -202,7 +202,7 @@ class BatchPool:
 
     parameters: Parameters
     is_stranger: Callable[[bytes], bool] = lambda key: False
-    """Whether a maker is one of any number: the lanes of all strangers together are bounded as well."""
+    """Whether a maker is outside the genesis. The lanes of such makers also have a joint limit."""
     strangers_bytes: int = 0
     open: dict[bytes, HeldBatch] = field(default_factory=dict)
     recent: dict[bytes, bytes] = field(default_factory=dict)
@@ -243,7 +243,7 @@ class BatchPool:
         return held.data if held is not None else self.recent.get(digest)
 
     def finalise(self, height: int, digests: tuple[bytes, ...]) -> list[HeldBatch]:
-        """The batches of a block that is final and executed; they leave their lanes."""
+        """Remove the batches of a final, executed block from their lanes."""
         batches = [self._remove(digest) for digest in digests]
         new = {batch.digest: batch.data for batch in batches if batch.digest not in self.recent}
         self.recent |= new

@@ -18,7 +18,7 @@ from p2pledger.primitives.chain.blocks import Block
 __all__ = ["Chain", "Entry"]
 
 _MAX_KNOWN: Final = 4_096
-"""Blocks in memory. There are that many only while a node that was away catches up; then guesses go first."""
+"""The most blocks in memory. Only a node that catches up reaches it, and it drops unaccepted blocks first."""
 
 
 @dataclass(slots=True)
@@ -34,9 +34,9 @@ class Entry:
     """The height of the newest block on its chain that ran scheduled tasks; -1 if none above the start did."""
     seen_ms: int = 0
     executed_ms: int = 0
-    """When this node first had to do with the block, and when it had executed it."""
+    """When this node first saw the block, and when it finished executing it."""
     id: bytes = field(init=False)
-    """The block's: the walks over the tree ask for it at every step."""
+    """The block's identifier, cached because tree walks read it at every step."""
     digests: frozenset[bytes] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -60,7 +60,7 @@ class Chain:
         self._children: dict[bytes, list[Entry]] = {}
         self._changes = 0
         self._ordered: tuple[bytes, int, set[bytes]] | None = None
-        """What ``ordered`` said last, for which entry, and after how many changes of the tree."""
+        """The cached result of ``ordered``, with its entry and the tree's change count."""
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -106,7 +106,7 @@ class Chain:
         return self._ordered[2]
 
     def fork(self, old: Entry, new: Entry) -> tuple[list[Entry], list[Entry]]:
-        """What a move from one entry to another leaves, newest first, and what it joins, oldest first."""
+        """Return the blocks that a move between two entries leaves, newest first, and joins, oldest first."""
         joined = list(self.ancestry(new))
         on_new = {entry.id for entry in joined}
         left = []
@@ -119,7 +119,7 @@ class Chain:
         return left, joined[:kept][::-1]
 
     def names(self, digest: bytes) -> bool:
-        """Whether any block up here, on whatever branch, orders this batch."""
+        """Return whether any block above the root, on any branch, orders this batch."""
         return any(digest in entry.digests for entry in self._above_root())
 
     def needs(self, digest: bytes) -> bool:

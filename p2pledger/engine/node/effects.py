@@ -1,4 +1,4 @@
-"""What a node asks of the peer around it. Obeyed in order, like everything (``p2pledger.engine.network.effects``).
+"""The effects that a node returns to its peer, to be executed in order (``p2pledger.engine.network.effects``).
 
 The engine's own effects that concern other nodes (``Broadcast``, ``Send``, ``WantBlock``, ``WantCertificates``,
 ``Evidence``, ``Offence``) pass through a node unchanged.
@@ -36,12 +36,12 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """Base of what a node or a peer asks for."""
+    """Base class of the effects of a node or a peer."""
 
 
 @dataclass(frozen=True, slots=True)
 class Persist(Effect):
-    """These records are to be kept, in order; with an own vote among them, durable before any later send leaves."""
+    """Store these records in order. If they include an own vote, they must be durable before any later send."""
 
     records: tuple[Record, ...]
 
@@ -86,7 +86,7 @@ class Stage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Mark(Effect):
-    """A batch or block has come so far; the shell notes when. Only from nodes that were told to trace."""
+    """A batch or block has reached a stage, and the shell records the time. Only tracing nodes emit it."""
 
     stage: Stage
     id: bytes
@@ -97,7 +97,7 @@ class Mark(Effect):
 
 
 def marks_of(stage: Stage, block: Block) -> list[Mark]:
-    """A block that is held whole has come so far, and what it names is known."""
+    """Return the trace marks of a stage for a complete block, and for the batches that it names."""
     own = Mark(stage, block.id, len(block.encode()), is_block=True)
     return [own, *(Mark(Stage.NAMED, digest, block=block.id) for digest in block.digests)]
 
@@ -154,7 +154,7 @@ Settle = TellFinal  # its earlier name
 
 @dataclass(frozen=True, slots=True)
 class Tell(Effect):
-    """What became of transactions of a client that follows them and that are not final: the rest as in TellFinal."""
+    """Provisional outcomes for a client that follows its transactions. The fields are as in ``TellFinal``."""
 
     client: int
     status: ProgressStatus

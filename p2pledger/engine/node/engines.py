@@ -1,4 +1,4 @@
-"""The engine that a network's genesis names, made from what the disk remembers."""
+"""Creates the consensus engine that the genesis names, from the recovered records."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex", "rule_of"]
 
 PAST_BLOCKS: Final = 256
-"""Final blocks that a chain engine is reminded of at a start."""
+"""The number of final blocks that a chain engine is given at a start."""
 
 
 def make_simplex(
@@ -62,7 +62,7 @@ def make_simplex(
 def make_chain_engine(
     genesis: Genesis, keypair: Keypair, recovery: Recovery, archive: Archive, *, final: Header, ask: Ask
 ) -> ChainEngine:
-    """``ask`` gives the standing after an executed block."""
+    """Create a chain engine. ``ask`` returns the eligible producers after an executed block."""
     parameters = genesis.parameters
     # The engine checks slots and stakes. Outside public networks only validators may mine.
     may_search = (
@@ -97,7 +97,7 @@ def make_chain_engine(
 
 
 def rule_of(genesis: Genesis) -> Rule:
-    """How slots are won in this network of the chain family."""
+    """Return the rule that chooses the producers in this chain-family network."""
     clock = Clock(genesis.time_ms, genesis.parameters.slot_ms)
     match genesis.engine:
         case "pow":

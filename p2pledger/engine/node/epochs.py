@@ -21,7 +21,7 @@ __all__ = ["Epochs"]
 
 @dataclass(frozen=True, slots=True)
 class Epochs:
-    """The calendar of one network."""
+    """The epoch boundaries and validator sets of one network."""
 
     genesis: Genesis
 
@@ -38,7 +38,7 @@ class Epochs:
         return None if self.is_endless else (epoch + 1) * self.genesis.parameters.epoch_blocks
 
     def validators(self, version: core.Version, epoch: int) -> Validators:
-        """Those of an epoch, as far as this state knows: certainly for its own epoch and the next one."""
+        """Return an epoch's validators according to this state. They are certain for its own epoch and the next."""
         if self.is_endless:
             return self.genesis.validator_set
         row = version.get(Table.VALIDATORS, validators_key(epoch))
@@ -48,7 +48,7 @@ class Epochs:
         return ValidatorsRow.decode(row).validators(epoch)
 
     def change_waits(self, version: core.Version, epoch: int) -> bool:
-        """Whether a later epoch than this one has other validators: then blocks are made until it is there."""
+        """Return whether a later epoch has different validators. Blocks are then produced until it begins."""
         newest = self._rows(version)[-1][0]
         return not self.is_endless and int.from_bytes(newest, "big") > epoch
 

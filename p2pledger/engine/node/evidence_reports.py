@@ -17,7 +17,7 @@ _REMEMBERED: Final = 1_024
 
 
 class Reports:
-    """What one node has reported; nothing is reported twice by it."""
+    """The evidence that one node has reported, so that it reports nothing twice."""
 
     def __init__(self, genesis: Genesis, keypair: Keypair) -> None:
         self._genesis = genesis
@@ -25,10 +25,10 @@ class Reports:
         self._reported: set[bytes] = set()
 
     def report(self, first: bytes, second: bytes, height: int, fee: int | None = None) -> Candidate | None:
-        """The transaction for two statements that contradict each other; None if there was one before.
+        """Return the transaction that reports two conflicting signed messages; None if they were already reported.
 
-        It needs no chance: two nodes, or one that starts again, may well report the same. ``fee``: what it offers, if
-        not that of the genesis.
+        It needs no randomness: duplicates from other nodes or after a restart are harmless. ``fee`` overrides the
+        genesis fee.
         """
         name = sha256(first + second).digest()
         if name in self._reported or len(self._reported) >= _REMEMBERED:

@@ -1,4 +1,4 @@
-"""The two families of consensus, as a node sees them: what it asks, and what they may ask of it.
+"""The interface between a node and its consensus family.
 
 Either votes make blocks final (``voting.py``), or the heaviest chain is followed until enough stands above a block
 (``heaviest.py``). Everything else of a node is the same for both: it holds batches, builds, validates and executes
@@ -48,7 +48,7 @@ __all__ = ["Family", "Home"]
 
 
 class Home(Protocol):
-    """What a family may use of its node."""
+    """The part of a ``Node`` that a consensus family may use."""
 
     has_news: bool
 
@@ -82,7 +82,7 @@ class Home(Protocol):
         ...
 
     def tell_engine(self, event: consensus.Input) -> None:
-        """An input for the engine; its effects are obeyed when those of the one before are."""
+        """Give the engine an input. Its effects are executed after those of the previous input."""
         ...
 
     def move_head(self, entry: Entry, reason: str) -> None:
@@ -91,7 +91,7 @@ class Home(Protocol):
 
 
 class Family(Protocol):
-    """What a node asks of its way to agree. It owns the engine."""
+    """The interface of a consensus family, as the node uses it. The family owns the engine."""
 
     engine: consensus.Engine
     tip: Entry
@@ -99,7 +99,7 @@ class Family(Protocol):
     may_produce: bool
     """Whether this node makes blocks when its engine asks for one."""
     validators: Validators
-    """Those of the present epoch."""
+    """The validators of the current epoch."""
     newest_finalisation: Certificate | None
     pending_restart: Restart | None
     """The next restart that the node has accepted and not reached. Until then it only fetches final blocks."""
@@ -112,15 +112,15 @@ class Family(Protocol):
         ...
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
-        """What brings a peer that connects to the engine's view."""
+        """Return the certificates that bring a newly connected peer to the engine's view."""
         ...
 
     def has_judged(self, block_id: bytes) -> bool:
-        """Whether the engine learns nothing from this block: it holds it, or has said no to it."""
+        """Return whether the engine already holds this block or has rejected it."""
         ...
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """What proves the last block of an epoch that is final by a block above it (``Node.closing``)."""
+        """Return the finality proof of an epoch's last block, if a closing block finalised it (``Node.closing``)."""
         ...
 
     # --- pace -----------------------------------------------------------------------------------------------------
@@ -152,7 +152,7 @@ class Family(Protocol):
         ...
 
     def change_waits(self, entry: Entry) -> bool:
-        """Whether, after this block, other validators are to serve from a later epoch on: it has to be reached."""
+        """Return whether a validator change is pending after this block, so that blocks are needed to reach it."""
         ...
 
     def adopt(self, parameters: Parameters) -> None:
@@ -174,37 +174,37 @@ class Family(Protocol):
 
     @property
     def named_bytes(self) -> int | None:
-        """Most bytes of open batches up to which one is held that a block names, whoever made it.
+        """Return the limit on the total bytes of open batches, up to which any batch that a block names is kept.
 
-        None: what a block names that is not accepted has the room of one more block in its maker's lane.
+        None means that the batches of an unaccepted block may exceed their maker's lane by the size of one block.
         """
         ...
 
     def under_way(self) -> Set[bytes]:
-        """Batches that are ordered and need no help, although nothing has got final for a while."""
+        """Return the ordered batches that need not be resent during a stall."""
         ...
 
     # --- blocks ---------------------------------------------------------------------------------------------------
 
     def came(self, blocks: Sequence[Block], sender: bytes) -> None:
-        """Blocks from a peer, on their way to the engine."""
+        """Register blocks from a peer before the engine gets them."""
         ...
 
     def shown_by(self, block_id: bytes) -> bytes:
-        """Who surely holds the batches of a block because it has shown it first; empty if that is not known."""
+        """Return the peer that first sent a block, and so holds its batches; empty if unknown."""
         ...
 
     def builders(self, block_id: bytes) -> Iterator[bytes]:
-        """Who has built on a block that is not accepted yet; nobody where votes say what others think of it."""
+        """Return the keys that have built on an unaccepted block. Under Simplex there are none."""
         ...
 
     @property
     def voted_view(self) -> int | None:
-        """The view in which verdicts are wanted; None where they are as long as the chain has the block."""
+        """Return the view for which verdicts are needed; None if they are needed while the block is in the chain."""
         ...
 
     def built(self, block: Block) -> None:
-        """An own block, on its way to the engine."""
+        """Register this node's new block before the engine gets it."""
         ...
 
     def accepted(self, entry: Entry) -> None:
@@ -214,7 +214,7 @@ class Family(Protocol):
     def executed(self, entry: Entry) -> None: ...
 
     def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
-        """What to do about an accepted block that the ledger refuses."""
+        """Handle an accepted block that the ledger refuses to execute."""
         ...
 
     def finalised(self, entry: Entry) -> None:
@@ -222,5 +222,5 @@ class Family(Protocol):
         ...
 
     def obey(self, effect: consensus.Effect) -> None:
-        """An effect that engines of this family alone have; or one for the peer around the node."""
+        """Carry out an effect that is specific to this family, or pass it on to the peer."""
         ...

@@ -12,13 +12,13 @@ from typing import Final
 __all__ = ["Backlog", "BlockRoom"]
 
 _WAIT_MS: Final = 1_000
-"""Time within which what is kept should be final."""
+"""The target time from admission to finality."""
 _YOUNG_MS: Final = 500
-"""While the oldest transaction has waited no longer than this, the node is not behind, whatever has come at once."""
+"""The node is not behind while its oldest transaction has waited at most this long, whatever the burst."""
 _SLOT_MS: Final = 2_000
-"""Time over which it is counted how much has got final."""
+"""The length of one window for measuring throughput."""
 _SLOTS: Final = 5
-"""So many slots are remembered; the best one counts."""
+"""The number of windows kept. The best one counts."""
 _LEAST_BYTES: Final = 1_048_576
 """Bytes of transactions that are always kept, also while nothing gets final."""
 _OVERLOAD_MS: Final = 10_000
@@ -41,7 +41,7 @@ class Backlog:
         """(which slot, bytes that got final in it)"""
 
     def final(self, size_bytes: int, now_ms: int) -> None:
-        """So many bytes of what this node's clients handed in have got final."""
+        """Record that this many bytes from this node's clients have become final."""
         slot = now_ms // _SLOT_MS
         if self._slots and self._slots[-1][0] == slot:
             size_bytes += self._slots.pop()[1]
@@ -83,7 +83,7 @@ class BlockRoom:
         self._most_bytes, self._patience_ms = most_bytes, patience_ms
 
     def executed(self, size_bytes: int, took_ms: int) -> None:
-        """A block with so many bytes was executed here, its wait for the processor included."""
+        """Record the time that a block of this size took to execute, including its wait for the processor."""
         if took_ms > self._patience_ms:
             self.size_bytes = max(self._least_bytes, min(self.size_bytes, size_bytes * self._patience_ms // took_ms))
         elif 2 * size_bytes >= self.size_bytes:

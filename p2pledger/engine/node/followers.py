@@ -34,7 +34,7 @@ __all__ = ["Followers"]
 
 @dataclass(frozen=True, slots=True)
 class _Outcome:
-    """What one client was told about one transaction of a block; ``needed`` blocks above it confirm it."""
+    """The outcome reported to one client for one transaction. ``needed`` is its confirmation depth."""
 
     client: int
     id: bytes
@@ -55,10 +55,10 @@ class Followers:
         self._told: dict[bytes, list[_Outcome]] = {}
         """By block: outcomes told as pending or confirmed and not taken back."""
         self._unconfirmed: dict[bytes, list[_Outcome]] = {}
-        """Of those, by block, the ones that can be confirmed and are not yet."""
+        """By block, the reported outcomes that still wait for their confirmation depth."""
 
     def follow(self, client: int, *, wanted: bool) -> None:
-        """From now on."""
+        """Start or stop reporting provisional outcomes to this client."""
         if wanted:
             self._clients.add(client)
         else:
@@ -84,12 +84,12 @@ class Followers:
         return tells + self._confirm(head)
 
     def final(self, entry: Entry) -> None:
-        """The block is final, its transactions are settled: there is no more to say."""
+        """Forget a block that has become final."""
         self._told.pop(entry.block.id, None)
         self._unconfirmed.pop(entry.block.id, None)
 
     def _join(self, entry: Entry) -> list[_Outcome]:
-        """What there is to say about a block, remembered."""
+        """Compute and store the outcomes to report for a block that joins the followed chain."""
         outcomes: list[_Outcome] = []
         result = entry.outcome
         assert result is not None
@@ -134,7 +134,7 @@ class Followers:
         return outcomes
 
     def _needed(self, signed: bytes, entry: Entry) -> int | None:
-        """How many blocks above it the holders of all assets that a transaction touches want; None: finality."""
+        """Return the greatest confirmation depth among a transaction's assets; None if it needs finality."""
         assert entry.outcome is not None
         try:
             operations = SignedTransaction.decode(signed, limit_bytes=self._limit_bytes).transaction.operations
@@ -150,7 +150,7 @@ class Followers:
         return most or None
 
     def _confirm(self, head: Entry) -> list[Tell]:
-        """What has become confirmed by the blocks up to this head."""
+        """Report the transactions that have reached their confirmation depth at this head."""
         tells: list[Tell] = []
         ancestors: dict[bytes, Entry] | None = None
         for block_id, waiting in list(self._unconfirmed.items()):

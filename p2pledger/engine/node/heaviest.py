@@ -38,9 +38,9 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["Heaviest"]
 
 _SENDERS: Final = 4_096
-"""Blocks of which it is remembered who has shown them first."""
+"""The most blocks whose first sender is remembered."""
 _MOST_OPEN_BYTES: Final = 512 * 1_048_576
-"""Most bytes of open batches up to which those are held that blocks name which are not accepted yet."""
+"""The total bytes of open batches up to which the batches of unaccepted blocks are kept."""
 _HASHES_PER_US: Final = 4
 """Hashes that a search is taken to make in a microsecond."""
 _STORED_BRANCH: Final = 2_048
@@ -114,7 +114,7 @@ class Heaviest(Family):
     # --- batches --------------------------------------------------------------------------------------------------
 
     def under_way(self) -> Set[bytes]:
-        """What is ordered is on its way, and takes its time."""
+        """Return the batches that are already ordered. Finality is slow here, so they are not resent."""
         return self._chain.ordered(self.tip)
 
     # --- blocks ---------------------------------------------------------------------------------------------------
@@ -132,10 +132,10 @@ class Heaviest(Family):
         return self.engine.builders(block_id)
 
     def built(self, block: Block) -> None:
-        """Not a block yet: the engine has to seal it, or to find its nonce."""
+        """Do nothing: the block is incomplete until the engine seals it or finds its nonce."""
 
     def accepted(self, entry: Entry) -> None:
-        """It may win once it is executed, and not before."""
+        """Do nothing: a block can become the head only after it is executed."""
 
     def executed(self, entry: Entry) -> None:
         self._home.tell_engine(consensus.Executed(entry.id))
@@ -172,10 +172,9 @@ class Heaviest(Family):
                 self._home.out.put(effect)
 
     def _stored_branch(self, block_id: bytes) -> tuple[Block, ...]:
-        """A block that the engine has let go, and its ancestors down to what it still has, oldest first.
+        """Return a block that the engine has dropped, and its ancestors down to a held block, oldest first.
 
-        It lost to a final one, or there were too many. The disk may have it still; others are not asked for what is
-        here.
+        It lost to a final block or was evicted. Reading it from the disk saves a request to peers.
         """
         branch: list[Block] = []
         while len(branch) < _STORED_BRANCH and not self.has_judged(block_id):
@@ -190,7 +189,7 @@ class Heaviest(Family):
         return tuple(reversed(branch))
 
     def _search(self, work: consensus.Work) -> None:
-        """A slice of search for a nonce; what one finds that was replaced meanwhile, nobody wants. (Proof of work.)"""
+        """Search one range of nonces. The result is discarded if the search was replaced meanwhile. (Proof of work.)"""
         self._work = work
         prefix, start, count, target = work.prefix, work.start, work.count, work.target
 

@@ -1,4 +1,4 @@
-"""What comes into a node: transactions from its clients, and batches, its own and those of others.
+"""A node's intake of client transactions, and of its own and other makers' batches.
 
 Both ways end in the pool of held batches, from which blocks are made:
 
@@ -63,15 +63,15 @@ _STREAMED_AGAIN: Final = 16
 _STREAMED_BY_ALL: Final = 64
 """Batches that one node streams again at once, and that all validators together do."""
 _CHECKED_AT_ONCE: Final = 32
-"""Transactions that wait for no others to be checked with them."""
+"""The number of waiting transactions that starts a check without further delay."""
 _CHECKED_BYTES: Final = 1_048_576
 """Bytes of batches after which a check takes no more: its answer would come late."""
 _ANSWER_MS: Final = 20
-"""Longest time for which a client's answer waits so that others are checked together with what it handed in."""
+"""The longest time for which a submission waits to be checked together with others."""
 _RETRY_MS: Final = 500
 """When a client may try again if the node is behind: before its queue has drained."""
 _NOBODY: Final = -1
-"""The client of what the node itself hands in."""
+"""The client number of the node's own transactions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,13 +114,13 @@ class Intake:
         self._arrived: deque[_Arrived] = deque()
         """Batches of others that wait to be checked."""
         self._is_checking = False
-        """Some of them are being checked."""
+        """Whether a check of received batches is running."""
         self._checking: set[bytes] = set()
-        """Those of both kinds."""
+        """The digests of the batches that wait for a check or are being checked."""
         self._checking_bytes: dict[bytes, int] = {}
         """By sender, the size of what is being checked."""
         self._moved_ms = 0
-        """When a block last got final, or something came into the empty pool."""
+        """When a block last became final, or a batch entered the empty pool."""
         self._stall_ms = _STALL_MS
         for data in recovery.batches:  # They were checked before they were written.
             columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
@@ -129,7 +129,7 @@ class Intake:
                 self._doubt(columns)
 
     def start(self) -> None:
-        """Sequences only name batches of one maker; the clock makes them grow over restarts without a disk."""
+        """Seed the batch sequence from the clock, so that it grows across restarts without being stored."""
         self._sequence = self._out.now_ms
         if self._family.pending_restart is not None:
             # The makers of the other batches may lose their seats. Clients send those transactions again.
@@ -148,7 +148,7 @@ class Intake:
     # --- clocks ---------------------------------------------------------------------------------------------------
 
     def timers_ms(self) -> Iterator[int | None]:
-        """When there may be something to do."""
+        """Return the deadlines at which the intake may have work."""
         yield self._check_due_ms
         oldest_ms = self.desk.mempool.oldest_ms
         if oldest_ms is not None and self._lane_has_room():
@@ -217,9 +217,9 @@ class Intake:
         return self.pool.has_room(self._own_key, BATCH_OVERHEAD_BYTES + sum(map(len, transactions)))
 
     def _is_behind(self) -> bool:
-        """Whether what clients handed in waits for so long that more of it would only wait longer.
+        """Return whether submissions already wait so long that new ones should be refused.
 
-        Where blocks are final only after others, what is ordered does not wait any more: it is on its way.
+        In the chain family, ordered transactions no longer count as waiting.
         """
         if self._backlog.is_small(self.desk.size_bytes + self.pool.lane_bytes(self._own_key)):
             return False
@@ -289,7 +289,7 @@ class Intake:
 
     @property
     def _rules_version(self) -> int:
-        """That of the block that comes next, as far as this node knows."""
+        """The rules version of the next block, as far as this node knows."""
         tip = self._family.tip
         return self._home.rules.after(self._chain.root if tip.outcome is None else tip)
 
@@ -432,7 +432,7 @@ class Intake:
         self.pool.doubtful.add(columns.digest)
 
     def _doubt(self, batch: core.Columns) -> None:
-        """A node knows no digests from before its snapshot. The state shows whether such a batch looks used."""
+        """Mark a batch as doubtful if the state suggests that it ran. Digests from before a snapshot are unknown."""
         home, joined = self._home, self._retention.joined_height
         if joined and batch.count and batch.epoch <= home.epochs.after(joined):
             for at in (0, batch.count - 1):
@@ -448,7 +448,7 @@ class Intake:
         return digest in self.pool.open or digest in self.pool.recent
 
     def _check(self, digest: bytes, data: bytes, sender: bytes, *, wanted: bool) -> None:
-        """The lane is charged to whoever sent it until the check has said who made it."""
+        """Queue a batch for checking. Its size is charged to the sender's lane until its maker is verified."""
         in_check = self._checking_bytes.get(sender, 0)
         if not wanted and not self.pool.has_room(sender, in_check + len(data)):
             self._drop(sender)
@@ -462,7 +462,7 @@ class Intake:
         self._check_next()
 
     def _check_next(self) -> None:
-        """Check what has arrived, all at once; what comes meanwhile is checked together when that is done."""
+        """Check received batches together, up to a size limit. The others wait for the next check."""
         if self._is_checking or not self._arrived:
             return
         arrived: list[_Arrived] = []
@@ -500,10 +500,10 @@ class Intake:
             self._hold(HeldBatch(batch.data, result, self._out.now_ms, self._home.final_height))
 
     def _may_hold(self, columns: core.Columns, size_bytes: int, *, wanted: bool) -> bool:
-        """What an accepted block names is kept whatever the lane.
+        """Return whether a batch may be kept. One that an accepted block names is exempt from the lane's limit.
 
-        What only a proposal names may exceed it by as much as one block may hold: a leader could name batches that it
-        made for nothing else. Where nobody votes it is kept while there is memory (``heaviest.py``).
+        One that only a proposal names may exceed the limit by one block's size, since a faulty leader could name junk
+        batches. In the chain family it is kept while there is memory (``heaviest.py``).
         """
         if self._chain.needs(columns.digest):
             return True

@@ -42,7 +42,7 @@ class Candidate:
 
 
 class Checked(Sequence[Candidate | Reason]):
-    """What came of transactions that were checked together: for each a candidate, or why it is refused.
+    """The result of checking transactions together: a candidate or a refusal for each.
 
     Where none is refused (``reasons`` is empty) nobody has to look at one alone: ids, heights and numbers of signatures
     are there for all.
@@ -81,16 +81,16 @@ class Checked(Sequence[Candidate | Reason]):
         )
 
     def ids(self) -> list[bytes]:
-        """Of all, where none is refused."""
+        """Return the ids of all transactions. Valid only if none was refused."""
         ids = self._columns.ids
         return [ids[at : at + 32] for at in range(0, len(ids), 32)]
 
     def heights(self) -> list[int]:
-        """Until which all are valid, where none is refused."""
+        """Return the expiry heights of all transactions. Valid only if none was refused."""
         return list(map(self._columns.valid_until, range(len(self))))
 
     def signatures(self) -> list[int]:
-        """How many all have, where none is refused."""
+        """Return the signature counts of all transactions. Valid only if none was refused."""
         return self._columns.signature_counts()
 
     def replay_keys(self) -> list[bytes]:
@@ -105,7 +105,7 @@ def check_transactions(
     rules_version: int = NEWEST_RULES,
     most_work: int = 0,
 ) -> Checked:
-    """Each transaction alone: a candidate, or why it is refused. Pure; microseconds a signature when compiled.
+    """Check each transaction, and return a candidate or a refusal for it. Pure; microseconds per signature in C.
 
     ``rules_version``: that of the block that comes next. ``most_work``: what a block executes; 0 for no limit."""
     columns, refused = core.scan_transactions(transactions, network_id, limits_of(parameters))
@@ -209,7 +209,7 @@ class Mempool:
 
 
 def _divided(group: _Group, room: int, signatures_left: int) -> tuple[_Group, _Group]:
-    """A group that is too large: what of it, from its first, is within these bytes and signatures, and the rest."""
+    """Split an oversized group into a prefix within these limits of bytes and signatures, and the rest."""
     by_bytes = bisect_right(list(accumulate(map(len, group.transactions))), room)
     at = min(by_bytes, bisect_right(list(accumulate(group.signatures)), signatures_left))
     return (

@@ -77,7 +77,7 @@ __all__ = ["Node"]
 
 _MAX_LOGGED_FAULTS: Final = 32
 _FORGET_EVERY: Final = 256
-"""Heights between two cleanings of the disk."""
+"""The number of heights between two clean-ups of stale records on disk."""
 
 
 class Node:
@@ -113,18 +113,18 @@ class Node:
         self.clock = LedgerClock()
         self.recent = RecentStreams(self.application, self.out, self.final_block)
         self.has_news = False
-        """Something has happened from which more may follow: ``proceed`` is wanted."""
+        """Whether an input has arrived since the last ``proceed``."""
         self.inline_us = 0
         """The cost of the small jobs that one ``proceed`` runs itself. The shell gets all others as ``Compute``."""
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
-        """It takes nothing from clients and reports nothing, even where the others would take its batches."""
+        """Whether the node refuses submissions and reports no evidence, even if peers would accept its batches."""
         self.index_port: int | None = None
         """Where clients find the index that is kept beside this node; 0: it is starting; None: there is none."""
         self._spec = Chainspec.of(genesis, faults)
         self.rules = Rules(self._spec, self.out)
-        """By which rules blocks are executed."""
+        """Determines the rules version of each block."""
         self._family: Family = (
             Voting(self, recovery, quorum=quorum, faults=faults)
             if genesis.engine == "simplex"
@@ -193,7 +193,7 @@ class Node:
 
     @property
     def validators(self) -> Validators:
-        """Those of the present epoch."""
+        """The validators of the current epoch."""
         return self._family.validators
 
     @property
@@ -240,7 +240,7 @@ class Node:
         return any(child.final for child in self.chain.children(self.chain.root))
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
-        """What brings a peer that connects to the engine's view."""
+        """Return the certificates that bring a newly connected peer to the engine's view."""
         return self._family.newest_certificates()
 
     @property
@@ -258,9 +258,9 @@ class Node:
         return min((time for time in times if time is not None), default=None)
 
     def may_pass_on(self, batch: bytes) -> bool | None:
-        """Whether others should get a batch from here: one of its makers has signed it. None if this node cannot tell.
+        """Return whether a batch may be forwarded, because an authorised maker signed it. None if this is unknown.
 
-        What anybody could have made would be carried to every node before the first one has checked it.
+        Otherwise anybody's junk would reach every node before the first one had checked it.
         """
         return self._intake.may_pass_on(batch)
 
@@ -270,7 +270,7 @@ class Node:
         return entry.block.encode() if entry is not None else self.archive.block(block_id)
 
     def has_judged(self, block_id: bytes) -> bool:
-        """Whether the engine holds this block or has said no to it: then it learns nothing from it. (Chain family.)"""
+        """Return whether the engine already holds this block or has rejected it. (Chain family.)"""
         return self._family.has_judged(block_id)
 
     def knows(self, block_id: bytes) -> bool:
@@ -298,7 +298,7 @@ class Node:
         return self._family.head_weight
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """What proves the last block of an epoch that is final by a block above it, which is no part of the chain.
+        """Return the finality proof of an epoch's last block, if a closing block outside the chain finalised it.
 
         The blocks that close the epoch, oldest first, and the finalisation of the last; None if there is no such.
         """
@@ -310,7 +310,7 @@ class Node:
 
     @property
     def mempool(self) -> Mempool:
-        """What clients handed in and is in no batch yet."""
+        """The client transactions that are not in a batch yet."""
         return self._intake.desk.mempool
 
     # --- inputs ---------------------------------------------------------------------------------------------------
@@ -318,7 +318,7 @@ class Node:
     # Each says what it brought about at once; what follows from the new state comes from ``proceed``.
 
     def start(self, now_ms: int) -> list[NodeEffect]:
-        """Once, before all else."""
+        """Start the node. Call it once, before any other method."""
         self._begin(now_ms)
         self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
         if isinstance(self._family, Voting):
@@ -337,7 +337,7 @@ class Node:
         return self.out.take()
 
     def rules_read(self, signed: ActivateRules, now_ms: int) -> list[NodeEffect]:
-        """The node's file says how the first rules version is left."""
+        """Apply the node's rules file, which activates the successor of rules version 1."""
         self._begin(now_ms)
         self.rules.read(signed)
         return self.out.take()
@@ -361,7 +361,7 @@ class Node:
         return self.out.take()
 
     def tick(self, now_ms: int) -> list[NodeEffect]:
-        """The time of ``next_timer_ms`` has come, or some other."""
+        """Run the timers that are due. Calling it before ``next_timer_ms`` is harmless."""
         self._begin(now_ms)
         if self.has_signer_returned:
             self.has_signer_returned = False
@@ -377,7 +377,7 @@ class Node:
         return self.out.take()
 
     def engine_input(self, event: consensus.Input, now_ms: int) -> list[NodeEffect]:
-        """Something for the engine from a peer: a proposal, vote, certificate, block, or a wish for certificates."""
+        """Pass a peer's proposal, vote, certificate, block or request for certificates to the engine."""
         self.out.now_ms = now_ms
         if self._family.pending_restart is not None:
             return []
@@ -446,12 +446,12 @@ class Node:
         return self.out.take()
 
     def work_out(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
-        """Let something heavy and pure be computed for the peer; ``done`` gets its value."""
+        """Schedule a heavy, pure computation for the peer. ``done`` gets its result."""
         self.out.compute(run, done, cost_us=cost_us)
         return self.out.take()
 
     def proceed(self, now_ms: int) -> list[NodeEffect]:
-        """Let everything move that can, after one input or after several that came together."""
+        """Make all possible progress, after one input or a group of inputs."""
         self.out.now_ms = now_ms
         self._intake.check_submissions()
         moving = self.has_news or bool(self.out.inline_jobs)
@@ -475,7 +475,7 @@ class Node:
 
     @property
     def traces(self) -> bool:
-        """Whether it is marked what happens to batches and blocks."""
+        """Whether the node emits trace marks for batches and blocks."""
         return self.out.traces
 
     @traces.setter
@@ -698,7 +698,7 @@ class Node:
         return True
 
     def tell_engine(self, event: consensus.Input) -> None:
-        """One input after the other: what the engine's effects make of it waits until they are all obeyed."""
+        """Give the engine an input. Inputs that its effects cause are queued until all those effects are executed."""
         self._engine_inputs.append(event)
         if len(self._engine_inputs) > 1:
             return
@@ -738,7 +738,7 @@ class Node:
                     self._family.obey(effect)
 
     def _know_blocks(self, records: Sequence[Record]) -> None:
-        """What the engine stores it has voted for or is about to hand over."""
+        """Add the blocks that the engine persists to the chain. It has voted for them or is about to deliver them."""
         for record in records:
             if isinstance(record, BlockRecord) and self.chain.get(record.id) is None:
                 self.chain.add(Block.decode(record.data))
@@ -756,7 +756,7 @@ class Node:
         self._family.accepted(entry)
 
     def _report(self, evidence: consensus.Evidence) -> None:
-        """Let the ledger know who has contradicted itself."""
+        """Submit evidence of equivocation to the ledger."""
         if self.takes_submissions:
             is_free = self._has_seat and Gate.FREE_VALIDATOR_REPORTS.applies(self.final_block.header.protocol_version)
             fee = 0 if is_free else self.parameters.least_fee
@@ -768,7 +768,7 @@ class Node:
     # --- unfinished work ------------------------------------------------------------------------------------------
 
     def _next_due_ms(self, tip: Entry) -> int | None:
-        """When the ledger has to do something by itself; None if never."""
+        """Return the time of the ledger's next scheduled task; None if there is none."""
         version = (tip.outcome or self.final_outcome).version
         if self._due is None or self._due[0] is not version:
             self._due = version, self.application.next_task_ms(version)
@@ -797,7 +797,7 @@ class Node:
         return due_ms is not None and due_ms <= self.clock.time_ms(tip, self.out.now_ms)
 
     def _change_waits(self, entry: Entry) -> bool:
-        """Whether other validators or other rules are to come with a later epoch: then it has to be reached."""
+        """Return whether a change of validators or rules is pending, so that blocks must be made until its epoch."""
         return self._family.change_waits(entry) or self.rules.change_waits(entry)
 
     def _update_work(self) -> bool:

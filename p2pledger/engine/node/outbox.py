@@ -23,7 +23,7 @@ class Outbox:
     def __init__(self) -> None:
         self.now_ms = 0
         self.traces = False
-        """Whether it marks what happens to batches and blocks."""
+        """Whether trace marks are emitted for batches and blocks."""
         self._effects: list[NodeEffect] = []
         self._jobs: dict[int, Callable[[Any], None]] = {}
         self._job_count = 0
@@ -38,7 +38,7 @@ class Outbox:
         self._effects += effects
 
     def take(self) -> list[NodeEffect]:
-        """Everything since the last time."""
+        """Return and clear the queued effects."""
         effects, self._effects = self._effects, []
         return effects
 
@@ -50,7 +50,7 @@ class Outbox:
         cost_us: int,
         hashes: Callable[[Any], int] | None = None,
     ) -> None:
-        """Let something heavy and pure be worked out; ``done`` gets its value."""
+        """Schedule a heavy, pure computation. ``done`` gets its result."""
         self._job_count += 1
         self._jobs[self._job_count] = done
         self.put(Compute(self._job_count, run, cost_us, hashes))
@@ -85,11 +85,11 @@ class Outbox:
         self.put(consensus.Offence(sender, code))
 
     def mark(self, stage: Stage, item: bytes, size_bytes: int = 0, *, is_block: bool = False) -> None:
-        """A batch or block has come so far."""
+        """Emit the trace mark of a batch's or block's stage."""
         if self.traces:
             self.put(Mark(stage, item, size_bytes, is_block))
 
     def mark_whole(self, stage: Stage, block: Block) -> None:
-        """A block that is held whole has come so far."""
+        """Emit the trace marks of a complete block's stage."""
         if self.traces:
             self.extend(marks_of(stage, block))

@@ -1,4 +1,4 @@
-"""Blocks before anybody relies on them: verdicts on those of others, and blocks of one's own.
+"""Validates the blocks that other nodes propose, and builds this node's own.
 
 The engine knows who may propose; whether what is proposed makes sense is said here. A verdict can be open for a while:
 the parent may still be executing, batches may still be on their way. Each block gets exactly one in the end, unless
@@ -46,22 +46,23 @@ from p2pledger.primitives.chain.validators import Validators
 __all__ = ["Proposals", "Verdict"]
 
 _MOST_OPEN: Final = 1_024
-"""Most blocks that may wait for a verdict where it is for a vote; the oldest one is refused when there are more.
+"""The most blocks that may wait for a verdict under Simplex. Beyond that, the oldest is rejected.
 
-Elsewhere the engine bounds what it asks about, and a refusal is for ever, and falls back on whoever has shown the
-block: so it is never given for want of room."""
+A chain engine bounds its own requests. There a rejection is permanent and penalises the block's sender, so it is never
+given for lack of room."""
 _WANTED_AT_ONCE: Final = 64
 """Most batches of one block that are wanted at once; the others when these are there."""
 _WANTING_OF_ONE: Final = 16
 """Most blocks of one sender whose batches are wanted at once."""
 _MOST_ABSENT: Final = 65_536
-"""Most batches of which it is remembered that they are not on the disk."""
+"""The most batches that are remembered as absent from the disk."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """On one block. ``reason`` is why not, "" for yes, None as long as that is open: perhaps because of ``missing``
-    batches, which ``holders`` (node keys) should have."""
+    """The verdict on one block. ``reason`` is "" if it is valid, the fault if not, and None while undecided. It may be
+    waiting for the ``missing`` batches, which ``holders`` (node keys) should have.
+    """
 
     block: Block
     reason: str | None
@@ -94,7 +95,7 @@ def batches_fault(block: Block, state: core.Version, batches: Sequence[HeldBatch
 
 
 class Proposals:
-    """What the engine has asked about blocks, and what it takes to answer."""
+    """The engine's pending requests for verdicts on blocks, and the data needed to answer them."""
 
     def __init__(
         self,
@@ -136,7 +137,7 @@ class Proposals:
         self._questions[block.id] = _Question(block, sender)
 
     def verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
-        """What can be said by now. Questions that are answered are gone, as are those that nobody asks any more.
+        """Return the verdicts that are available now. Answered and obsolete requests are removed.
 
         ``view``: the one that is voted in, so that blocks of earlier ones do not matter. None where nobody votes: there
         a block matters as long as the chain has it.
@@ -175,7 +176,7 @@ class Proposals:
         return self._clock.is_ahead(block.header.time_ms, parent, now_ms, self._parameters.max_drift_ms)
 
     def _judge_again(self, question: _Question, now_ms: int) -> Verdict:
-        """What costs as little as can be while the batch that is awaited is not there: this is asked in every step."""
+        """Retry a verdict. This runs in every step, so it returns early while the awaited batch is missing."""
         missing = question.missing
         while missing and missing[-1] in self._pool.open:
             missing.pop()

@@ -1,4 +1,4 @@
-"""The chain that the node follows, and how it changed its mind.
+"""The chain that the node follows, and its reorganisations.
 
 The *head* is the newest executed block of that chain. Mostly it moves to a child. When another branch wins, the blocks
 down to the last common one are *left* and others are *joined*: a reorganisation. Nothing of a ledger has to be undone,
@@ -20,7 +20,7 @@ __all__ = ["Fork", "Head"]
 
 _REMEMBERED: Final = 32
 _REVERTED_IDS: Final = 512
-"""Of one reorganisation; it must fit a message with the others."""
+"""The most reverted ids kept for one reorganisation, so that all reorganisations fit one message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Head:
         self._chain = chain
         self.entry = chain.root
         self.reason = ""
-        """Why this head: the words of the engine when it last moved."""
+        """The engine's explanation of the last change of head."""
         self.forks: deque[Fork] = deque(maxlen=_REMEMBERED)
         self.forks_count = 0
         """Reorganisations since the node started."""

@@ -1,4 +1,4 @@
-"""Starting again: the state that the final blocks on the disk lead to.
+"""Rebuilds the state at a restart from the final blocks on disk.
 
 A snapshot, or the genesis, and every final block after it executed once more. What comes out must be what the next
 header says; if it is not, the disk or this program is wrong, and the node does not start.

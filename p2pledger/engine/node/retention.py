@@ -38,8 +38,8 @@ class Retention:
         return None
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """As ``Node.closing``, for an earlier epoch. Those of epoch 0, which has no validator-set proof, are kept only
-        for a while.
+        """Return ``Node.closing`` for an earlier epoch. Epoch 0 has no validator-set proof, so its closing blocks are
+        kept only for a while.
         """
         return None
 

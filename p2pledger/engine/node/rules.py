@@ -35,29 +35,29 @@ from p2pledger.primitives.errors import NodeStopped
 __all__ = ["Rules"]
 
 _MOST_BUILDERS: Final = 1_024
-"""Most blocks above one that leaves the first version whose makers are counted."""
+"""The most descendants of the first block after rules version 1 whose producers are counted."""
 
 
 class Rules:
-    """The versions of one network."""
+    """Determines the rules versions of one network's blocks."""
 
     def __init__(self, spec: Chainspec, out: Outbox) -> None:
         self._spec = spec
         self._out = out
         self._signed: ActivateRules | None = None
-        """What the file of this node says."""
+        """The activation in this node's rules file."""
         self._after: tuple[bytes, int] | None = None
-        """By a block's identifier: its entry would keep a whole state in memory."""
+        """A cached version by block identifier. Caching the entry instead would keep a whole state in memory."""
         self._ahead: tuple[core.Version, tuple[int, int] | None] | None = None
-        """For which state it was found which version comes next."""
+        """A state and its next activation, cached."""
         self._approved: tuple[int, bool] | None = None
         """The epoch against whose validators the file was checked, and the result."""
         self._warned_of = 0
         self._missed = 0
-        """The version that a block had for which this node misses the file."""
+        """The version of a block that needs a rules file which this node lacks."""
 
     def read(self, signed: ActivateRules) -> None:
-        """The file of this node says how the first version is left."""
+        """Apply the node's rules file, which activates the successor of rules version 1."""
         self._signed = signed
         self._after = self._ahead = self._approved = None
         self._out.log("info", "rules_file", ("version", signed.version), ("epoch", signed.epoch))
@@ -98,7 +98,7 @@ class Rules:
         return None
 
     def _is_backed(self, parent: Entry, builders: Iterable[bytes]) -> bool:
-        """Whether a quorum of the validators is among them."""
+        """Return whether the builders include a quorum of the validators."""
         assert parent.outcome is not None
         validators = validators_in_force(parent.outcome.version, self._spec.epoch_of(parent.block.height))
         signers: set[int] = set()
@@ -119,7 +119,7 @@ class Rules:
         return ahead is not None and ahead[1] <= self._spec.epoch_of(tip.block.height + 1) + EPOCHS_AHEAD
 
     def stops(self, parent: Entry) -> bool:
-        """Whether this program cannot go on above an executed block. It has said so then, and the node is to halt."""
+        """Return whether this release cannot execute the next block. If so, it logs that and the node must halt."""
         self._next(parent)
         return self.stops_at(self.after(parent), parent.block.height + 1)
 
@@ -145,7 +145,7 @@ class Rules:
         return self._ahead[1]
 
     def _warn(self, version: int, epoch: int) -> None:
-        """While there is time to do something about it."""
+        """Warn in advance of an activated version that this release cannot execute."""
         if version not in RULES_VERSIONS and version != self._warned_of:
             self._warned_of, height = version, epoch * self._spec.parameters.epoch_blocks + 1
             hint = "install a newer program before that height"

@@ -23,7 +23,7 @@ __all__ = ["StakeFinder"]
 
 _PAGE: Final = 1_000
 _PAGES: Final = 4
-"""What is read of the table for one question, in pages."""
+"""The pages of the table that one lookup reads."""
 _MOST_ROWS: Final = 1_024
 _MAX_KEYS: Final = 8_192
 
@@ -37,7 +37,7 @@ def total_stake(version: core.Version) -> int | None:
 
 
 class StakeFinder:
-    """What is known of the rows behind some keys, whatever fork they were seen on."""
+    """The known stake rows of some keys, from any fork."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, set[bytes]] = {}

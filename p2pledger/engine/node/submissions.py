@@ -60,7 +60,7 @@ class Desk:
         self._checking_bytes = 0
         self._waiting_since_ms = 0
         self.is_checking = False
-        """What was taken has not come back yet."""
+        """Whether a check is running."""
         self._pending: set[bytes] = set()
         """The signed transactions in the mempool, and in batches of this node that are not final."""
         self._watchers: dict[bytes, list[int]] = {}
@@ -69,7 +69,7 @@ class Desk:
 
     @property
     def waiting_since_ms(self) -> int | None:
-        """Since when the first waits that is to be checked next; None while there is none, or a check is under way."""
+        """The arrival time of the oldest unchecked submission; None if there is none, or a check is running."""
         return self._waiting_since_ms if self._waiting and not self.is_checking else None
 
     @property
@@ -100,12 +100,12 @@ class Desk:
         return answers, ahead.take_batch(now_ms)[0]
 
     def refuse(self, client: int, request: int, count: int, *, retry_after_ms: int = 0) -> Admitted:
-        """*Busy*, before anything is checked."""
+        """Refuse a submission as *busy*, without checking it."""
         return Admitted(client, request, (int(Reason.BUSY),) * count, retry_after_ms or self._retry_after_ms)
 
     @property
     def size_bytes(self) -> int:
-        """Of all that was handed in and is in no batch yet."""
+        """The bytes of all submitted transactions that are not in a batch yet."""
         return self._waiting_bytes + self._checking_bytes + self.mempool.size_bytes
 
     def take(self) -> HandedIn | None:
@@ -122,7 +122,7 @@ class Desk:
         )
 
     def admit(self, handed_in: HandedIn, results: Checked, root: Entry, now_ms: int) -> list[Admitted | TellFinal]:
-        """What was checked goes into the mempool, or is refused; each submission gets its answer."""
+        """Admit the checked transactions to the mempool or refuse them, and answer each submission."""
         self.is_checking = False
         self._checking_bytes = 0
         answers: list[Admitted | TellFinal] = []
@@ -141,7 +141,7 @@ class Desk:
         return answers
 
     def _are_new(self, checked: Checked, root: Entry) -> bool:
-        """Whether all may be ordered, and none was seen before: then nobody has to look at one alone."""
+        """Return whether all transactions are admissible and new, so that they can be admitted in bulk."""
         transactions = checked.transactions
         if checked.reasons or not self._pending.isdisjoint(transactions) or len(set(transactions)) < len(transactions):
             return False
@@ -168,7 +168,7 @@ class Desk:
         return [Admitted(client, request, tuple(codes), retry_after_ms), *executed]
 
     def _judge(self, client: int, candidate: Candidate, root: Entry, executed: list[TellFinal]) -> Reason:
-        """What can be said of a checked transaction before it is ordered."""
+        """Return the admission code of a checked transaction."""
         if candidate.data in self._pending:
             watchers = self._watchers.setdefault(candidate.data, [])
             if client not in watchers:
@@ -186,7 +186,7 @@ class Desk:
         return Reason.OK if self.mempool.has_room(client, len(candidate.data)) else Reason.BUSY
 
     def _last_height(self, height: int) -> int:
-        """Up to which a transaction may be valid. One more than there: the node may be a little behind others."""
+        """Return the greatest acceptable ``valid_until``. It allows one extra height, since this node may lag."""
         return height + 1 + self._parameters.replay_window
 
     @property
@@ -259,7 +259,7 @@ class Desk:
                 watchers.remove(client)
 
     def _executed(self, client: int, identifier: bytes, row: ReplayRow, root: Entry) -> TellFinal:
-        """What became of a transaction, and where: in a block that may be long past."""
+        """Return a transaction's outcome and the height at which it was executed, which may be long ago."""
         time_ms = 0  # The block is pruned or damaged.
         with suppress(Damaged):
             if row.height >= retention_of(self._archive).first_height:
@@ -270,7 +270,7 @@ class Desk:
 
 
 def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:
-    """The names of rules for transactions that are told in this order: by their index in what is told."""
+    """Return the names of the refusing rules, indexed by position among the reported transactions."""
     if not rules:
         return ()
     return tuple((at, rules[index]) for at, index in enumerate(indexes) if index in rules)
@@ -295,7 +295,7 @@ def _remembered(root: Entry, valid_until: int, identifier: bytes) -> ReplayRow |
 
 
 def _by_client(segments: Sequence[Segment]) -> list[tuple[int, list[Segment]]]:
-    """For each client what came from it, in its order."""
+    """Group a batch's transactions by client, in order."""
     found: dict[int, list[Segment]] = {}
     for segment in segments:
         found.setdefault(segment.client, []).append(segment)

@@ -1,4 +1,4 @@
-"""Votes, as a node follows them (Simplex).
+"""A node's part in Simplex consensus.
 
 A quorum notarises a block; then it is executed, and the next one may stand on it; a second round of votes makes it
 final. So the tip is the newest notarised block, and hardly anything that was executed is ever left again.
@@ -44,7 +44,7 @@ __all__ = ["Voting"]
 MANY_VALIDATORS: Final = 16
 """From this many validators on, a node avoids messages to everybody even at the price of latency."""
 _UNDER_WAY_MS: Final = 6
-"""What a batch may take until the next leader has checked it. (Half of the block interval where that is less.)"""
+"""The time allowed for a batch to reach the next leader and be checked; at most half the block interval."""
 _STEADY_MS: Final = 25
 """The longest time between blocks with batches that counts as steady load, and the pause before an empty block then."""
 _MOST_CLOSING: Final = 64
@@ -64,7 +64,7 @@ class Voting(Family):
         self._empty_pause_ms = 0
         self.tip = home.chain.root
         self._tip_ms = 0
-        """When it became so."""
+        """When the tip last changed."""
         self._loaded_ms = 0, 0
         """The times of the last two blocks with batches."""
         self.may_produce = True
@@ -81,7 +81,7 @@ class Voting(Family):
             )
         self._make_engine()
         self._waits: tuple[core.Version, int, bool] | None = None
-        """For which state and epoch it was found whether a change of the validators waits."""
+        """A state and an epoch, with the cached result of ``change_waits``."""
 
     def _make_engine(self) -> None:
         """Make the engine above the final block: at the start, and after each restart block."""
@@ -141,7 +141,7 @@ class Voting(Family):
 
     @property
     def batch_wanted_ms(self) -> int:
-        """No leader builds the next block before the interval has passed."""
+        """Return when to send a batch: just before the block interval ends, since no leader builds earlier."""
         offset_ms = self._home.clock.offset_ms
         begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_ms)
         if (proposed := self.engine.proposed) is not None and (entry := self._chain.get(proposed.id)) is not None:
@@ -150,7 +150,7 @@ class Voting(Family):
 
     @property
     def batch_slot(self) -> int:
-        """A node that enters a view writes to the next leader anyway."""
+        """Return a number that changes with each view. A node writes to the next leader then anyway."""
         return self.engine.view
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
@@ -181,7 +181,7 @@ class Voting(Family):
     # --- batches --------------------------------------------------------------------------------------------------
 
     def under_way(self) -> Set[bytes]:
-        """Nothing takes that long: perhaps the others do not hold them."""
+        """Return no batches. After a stall under Simplex, the other validators may lack any of them."""
         return frozenset()
 
     # --- blocks ---------------------------------------------------------------------------------------------------
@@ -283,7 +283,7 @@ def _since_last_restart(recovery: Recovery, genesis: Genesis) -> Recovery:
 
 
 def _newest_finalisation(recovery: Recovery, final: Block) -> Certificate | None:
-    """That of the final block; or of the block that closed its epoch, which is the newest one then."""
+    """Return the finalisation of the final block, or of the block that closed its epoch."""
     finalisations = [
         certificate
         for certificate in map(Certificate.decode, recovery.certificates)

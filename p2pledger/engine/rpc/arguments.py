@@ -22,7 +22,7 @@ __all__ = ["checked", "readable", "signers"]
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 _SHOWN: Final = 60
-"""Characters of a wrong value."""
+"""The most characters of an invalid value that an error message shows."""
 
 
 def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
@@ -33,7 +33,7 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
 
     @cache
     def declared() -> tuple[Signature, dict[str, Any], list[str]]:
-        """Read at the first call. The return type is left out, so that it need not be imported."""
+        """Return the annotations, read at the first call. The return type is omitted, so it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
         holder = SimpleNamespace(__annotations__=parameters)
         known = signature(method)
@@ -65,7 +65,7 @@ def same_arguments(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Ca
 
 
 def _lacking(hint: Any, value: Any) -> str:
-    """What a value of this annotation is, in words, where this one is none."""
+    """Return a description of the expected type, if the value does not match the annotation."""
     if hint in (str, bytes, bool) and type(value) is hint:
         return ""
     if get_origin(hint) is Annotated:

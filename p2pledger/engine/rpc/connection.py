@@ -44,9 +44,9 @@ _MOST_NAME_BYTES: Final = 64
 """Longest name of a session."""
 _LEAST_PAUSE_S: Final = 0.05
 _MOST_PAUSE_S: Final = 1.0
-"""Between two rounds in which no node could be reached."""
+"""The longest pause between two rounds in which no node could be reached."""
 _WAKE_S: Final = 10.0
-"""For which a call looks for a node, after a ``rest``."""
+"""How long a call looks for a node after ``rest``."""
 
 
 class NodeRefused(P2PLedgerError):
@@ -109,7 +109,7 @@ class Connection:
         self._questions: dict[int, Question] = {}
         self._is_lost = False
         self._over = trio.Event()
-        """The session has ended, and whatever waited for it knows."""
+        """Set when the session has ended and all waiting calls have been notified."""
         self._opening: Callable[[], Awaitable[Session]] | None = None
         """Opens another session; None where there is no way to one."""
         self._nursery: trio.Nursery | None = None
@@ -118,7 +118,7 @@ class Connection:
         self._submitted_in: Session | None = None
         """The session of the last submission, unless ``reconnect`` has replaced it. Only its node reports outcomes."""
         self.times_restored = 0
-        """How often the network was put back to an earlier state: what a program knew of it may be void since."""
+        """How often the network was restored to an earlier state. Each time invalidates cached data."""
         self.times_lost = 0
         """How many sessions have ended."""
         self._task_scopes: set[trio.CancelScope] = set()
@@ -133,7 +133,7 @@ class Connection:
         self._beside: list[Connection] = []
         """Other sessions that end with this client."""
         self.places: Callable[[], Sequence[Place]] = lambda: ()
-        """Where nodes are now that will do as well."""
+        """Returns the current addresses of alternative nodes."""
         self._has_places = False
         """Whether ``connect`` was given ``places``, and not just one address."""
         self.before_submit: Callable[[], Awaitable[None]] | None = None
@@ -380,14 +380,14 @@ class Connection:
         return question.answer
 
     def _hear(self, message: Message) -> bool:
-        """Something came that answers no request. Whether a client may get such a message."""
+        """Handle a message that answers no request. Return whether a client may receive it."""
         return False
 
     def _close(self) -> None:
-        """The client is done."""
+        """Called when the client is closed."""
 
     def _end(self) -> None:
-        """The session is over: nobody may go on waiting."""
+        """End the session, and wake all waiting calls."""
         self._is_lost = True
         self.times_lost += 1
         for question in self._questions.values():
@@ -433,7 +433,7 @@ def loss_of(session: Session) -> ConnectionLost:
 
 
 async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Session:
-    """CannotConnect if nobody is there, NodeRefused if one side does not want the other."""
+    """Open a session. Raises CannotConnect if no node answers, or NodeRefused if either side rejects the other."""
     validators = {seat.key for seat in genesis.validator_set.members} | {stake.key for stake in genesis.stakes}
     validators |= {seat.key for restart in genesis.restarts for seat in restart.validators.members}
     is_open = genesis.profile == "public"

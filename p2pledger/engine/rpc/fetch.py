@@ -1,4 +1,4 @@
-"""Asks one node for what proves a block final, and checks it. PeerFault means that the node has lied."""
+"""Fetches and verifies a block's finality proof from one node. PeerFault means that its answer is invalid."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TURNS_S: Final = 5.0
 """Time that a node gets to obtain a validator-set proof that it lacks."""
 _PAUSE_S: Final = 0.1
 _MOST_HEADERS: Final = 1_024
-"""Blocks above one among which a finalisation is looked for."""
+"""The most blocks after a height that are searched for a finalisation."""
 _HEADERS_AT_ONCE: Final = 16
 """Headers that have to come in the time of one answer."""
 

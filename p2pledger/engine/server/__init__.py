@@ -41,7 +41,7 @@ class _Package(ModuleType):
 
     @serve.setter
     def serve(self, file: ModuleType) -> None:
-        """Python puts the file of the same name here whenever it is imported. The function stays."""
+        """Keep ``serve`` bound to the function when Python assigns the submodule of the same name."""
 
 
 sys.modules[__name__].__class__ = _Package

@@ -1,7 +1,7 @@
 """The address book of a node on disk: read at the start, written now and then and at the end.
 
-It is worth little more than a start that costs nobody anything, so it is not forced to the disk, and a damaged one is
-put aside: the node begins with its seeds again.
+It only makes a start cheaper, so it is not synced to disk, and a damaged one is set aside: the node begins with its
+seeds again.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns
 
 
 def check_receipts(batches: Sequence[core.Columns], codes: bytes, above: Header) -> None:
-    """That these are the receipts which the next header certifies."""
+    """Verify the receipts against the root in the next header."""
     ids = b"".join(batch.ids for batch in batches)
     if 8 * len(codes) != len(ids) or core.receipts_root(ids, codes) != above.parent_receipts_root:
         raise PeerFault(f"the receipts of block {above.height - 1} are not the certified ones", code="bad_receipts")
@@ -73,7 +73,7 @@ def highest_start(store: Store) -> int:
 def check_blocks(
     genesis: Genesis, store: Store, first: int, last: int, pause: Callable[[], None] = lambda: None
 ) -> None:
-    """That the blocks from ``first`` to ``last`` are linked and have their batches and certified receipts."""
+    """Verify that the blocks from ``first`` to ``last`` are linked, and have their batches and certified receipts."""
     blocks = (final_block(store, height) for height in range(first, min(last + 1, store.final_height) + 1))
     for block, above in pairwise(chain(blocks, [None])):
         if block is None or block.height > last:
@@ -88,7 +88,7 @@ def check_blocks(
 
 
 def stored_turns(store: Store, first: int, last: int) -> Iterator[Turn]:
-    """Those of the epochs from ``first`` to ``last``."""
+    """Return the stored validator-set proofs of the epochs from ``first`` to ``last``."""
     for epoch in range(first, last + 1):
         data = store.turn(epoch)
         if data is None:

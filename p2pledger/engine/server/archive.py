@@ -41,7 +41,7 @@ class StoreArchive:
         """Durable groups, each with the value of ``Store.transferred`` from which the store can read it."""
 
     def hold(self, records: Iterable[Record]) -> None:
-        """These are handed over to the disk."""
+        """Keep records readable while they are being written to disk."""
         pending = self._pending
         for record in records:
             for key, value in _readable(record):
@@ -102,7 +102,9 @@ class StoreArchive:
 
 
 def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
-    """What of a record can be asked for, by kind and key. Asked twice for each record, so the frequent come first."""
+    """Return the ((kind, key), value) pairs by which a record is read. It runs twice per record, so the frequent kinds
+    are tested first.
+    """
     if isinstance(record, BatchRecord):
         return ((("batch", record.digest), record.data),)
     if isinstance(record, CertificateRecord):
@@ -121,7 +123,7 @@ def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
 
 
 def recovery_of(store: Store) -> Recovery:
-    """What the store remembers, without a snapshot."""
+    """Return the store's recovery data, without a snapshot."""
     recovered = store.load(counts_votes=False)
     return Recovery(
         votes=tuple(vote.data for vote in recovered.votes),

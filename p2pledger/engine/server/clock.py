@@ -81,7 +81,7 @@ class Clock:
         return int(self.exact_ms())
 
     def skew(self, skew_ms: float) -> None:
-        """Be so far ahead of the machine's time from now on, or behind it if negative."""
+        """Offset the clock from the machine's time by this much; negative means behind."""
         self.exact_ms()
         self._skew_ms = skew_ms
         self._is_losing = True
@@ -89,7 +89,7 @@ class Clock:
         self.reach(self._unix_time() * 1_000 + skew_ms)
 
     def reach(self, time_ms: float) -> float:
-        """Return by how much it is behind this time. Unless it is steady, it goes on from there."""
+        """Return how far the clock is behind this time. Unless it is steady, it jumps forward to that time."""
         if self._is_steady:
             return max(0.0, time_ms - self.unix_ms())
         missing_ms = max(0.0, time_ms - self.exact_ms())

@@ -59,12 +59,12 @@ from p2pledger.primitives.text.parsers import parse_json
 __all__ = ["Reporter", "run_by_orders"]
 
 _MAX_LINE_BYTES: Final = 1_048_576
-"""Longest order."""
+"""The longest command line."""
 _PIPE_BYTES: Final = 65_536
 
 
 class Reporter:
-    """Writes lines to the one who started us, if he listens."""
+    """Writes report lines to the parent process, if it listens."""
 
     def __init__(self, descriptor: int | None) -> None:
         self._descriptor = descriptor
@@ -108,7 +108,7 @@ async def run_by_orders(
 
 
 class _OrderedNode:
-    """One server after the other on the files of a node: each lasts until it is closed."""
+    """Runs successive servers on one node's files, each until the parent closes it."""
 
     def __init__(
         self, config: ServerConfig, reporter: Reporter, stop: trio.Event, orders: trio.abc.ReceiveStream | None
@@ -118,12 +118,12 @@ class _OrderedNode:
         self._reporter = reporter
         self._stop = stop
         self._served = config
-        """The same as the server has it."""
+        """The configuration that the running server uses."""
         self._server: RunningServer | None = None
         self._closing = trio.Event()
         """The server is to end."""
         self.opening = trio.Event()
-        """There is to be another one, or none ever again."""
+        """Set when the next server should start, or the node should exit."""
         self.takes_orders = trio.Event()
         """Orders wait while the server starts."""
         self._first_skew_ms = 0.0

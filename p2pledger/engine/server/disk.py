@@ -24,11 +24,11 @@ __all__ = ["Disk"]
 _SMALL_BYTES: Final = 65_536
 """Most bytes of a commit in the task."""
 _SLOW_S: Final = 0.01
-"""Answers that usually take so long are slow: some fifty a second would leave the task no time for anything else."""
+"""The typical commit time from which a disk counts as slow: fifty such commits a second would starve the task."""
 _LATE_S: Final = 0.05
-"""A single answer that takes so long is one too many."""
+"""The time of a single inline commit that moves commits back to the thread."""
 _USUAL: Final = 16
-"""Answers by which it is known what is usual."""
+"""The number of commits from which the typical commit time is estimated."""
 _FIRST_TRIALS: Final = 8
 """Commits in the thread before the first one inline."""
 _LEAST_TRIALS: Final = 64
@@ -48,7 +48,7 @@ class Disk:
         self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
         self._usual_s = 0.0
         self.at_once = 0
-        """Commits that the task has made itself."""
+        """The number of inline commits."""
 
     def __enter__(self) -> Disk:
         self.thread.__enter__()

@@ -1,4 +1,4 @@
-"""What the directory of a node holds, and what that takes of the disk."""
+"""The contents of a node's directory, and their disk usage."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class DiskUsage:
 
 
 def usage_of(directory: Path) -> DiskUsage:
-    """The node may be running."""
+    """Return the disk usage of a node's directory. The node may be running."""
     config, network_id = load_config(directory), load_genesis(directory).network_id
     first, final = 1, 0
     if (directory / CHAIN_FILE).exists():

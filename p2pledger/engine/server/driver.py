@@ -84,7 +84,7 @@ _UNSTORED_LIMIT_BYTES: Final = 64 * 1_048_576
 _HURRY_BYTES: Final = 4 * 1_048_576
 """Bytes of records that are committed at once, without a vote among them."""
 _LATER: Final = Event()
-"""Event of a mark that had to wait for the disk: what brought it about does not matter any more."""
+"""The placeholder event of a trace mark that waited for the disk. Its original event no longer matters."""
 _LAZY_S: Final = LAZY_MS / 1_000
 _ABOUT_S: Final = 0.0001
 """Least change by which the timer is brought forward."""
@@ -101,7 +101,7 @@ _MAX_CHECKS_AHEAD: Final = 8
 
 
 class Steps(Protocol):
-    """What is driven: a ``Peer``."""
+    """The interface that the driver needs of a ``Peer``."""
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
     def look_around(self, now_ms: int) -> list[Effect]: ...
@@ -113,7 +113,7 @@ class Steps(Protocol):
 
 @dataclass(slots=True)
 class _Group:
-    """Records that become durable together, and what may leave afterwards."""
+    """Records that are committed together, and the effects that wait for that commit."""
 
     records: list[Record] = field(default_factory=list)
     effects: list[Send | Disconnect | Mark] = field(default_factory=list)
@@ -137,7 +137,7 @@ def _do_nothing() -> None:
 
 
 class Driver:
-    """``deliver`` from any task; ``run`` in one, until ``stop``, a ``Halt`` or an error.
+    """Runs a peer. Call ``deliver`` from any task, and ``run`` from one, until ``stop``, a ``Halt`` or an error.
 
     ``commit`` is called in a thread or in the stepping task, one call at a time. ``handed_over`` and ``stored`` are
     told, in the stepping task, which records have been given to the disk and which have got there. ``after_steps`` is
@@ -186,7 +186,7 @@ class Driver:
         self._inbox: deque[Event] = deque()
         self._inbox_bytes = 0
         self._is_full = False
-        """Somebody waits to deliver."""
+        """Whether a task waits for room in the inbox."""
         self._wake: Callable[[], None] = _do_nothing
         self._room = trio.Event()
         self._timer_ms: int | None = None

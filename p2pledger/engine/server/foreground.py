@@ -1,4 +1,4 @@
-"""A node in a terminal or under a service manager: signals end it, and it says what an operator should know."""
+"""Runs a node in a terminal or under a service manager. It stops on signals, and prints the main events."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ _SHOWN: Final = (
     "repair",
     "rules",
 )
-"""Beginnings of events that are said, beside health and errors. The log has the rest."""
+"""The prefixes of the events that are printed, besides health and errors. The log has all events."""
 
 
 def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
-    """Until SIGTERM or SIGINT. Errors are those of ``serve``, in a group."""
+    """Run a node until SIGTERM or SIGINT. Raises the errors of ``serve``, in a group."""
     compared: set[object] = set()
 
     def echo(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:

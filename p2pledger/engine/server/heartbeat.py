@@ -24,7 +24,7 @@ _RETRY_S: Final = 1.0
 _RECENT_MS: Final = 2_500
 """A relayed probe makes every node probe. One that was confirmed so recently need not start another wave."""
 _RELAYED_PROBES: Final = 4
-"""News travels one hop with each of them."""
+"""The number of relayed probes. Confirmations travel one hop with each."""
 _HOP_S: Final = 0.2
 
 
@@ -50,7 +50,7 @@ class _Mark:
 
 
 class Heartbeat:
-    """For one peer."""
+    """Probes the neighbours of one peer periodically."""
 
     def __init__(self, peer: Peer) -> None:
         self._peer = peer

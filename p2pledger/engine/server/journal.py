@@ -61,7 +61,7 @@ def _is_at(file: int, path: str) -> bool:
 
 
 class Journal:
-    """Opened for one node; several in one process do not meet."""
+    """The log of one node. Several nodes in one process have separate logs."""
 
     def __init__(self, path: Path, *, level: str) -> None:
         self._handler = _Files(
@@ -80,7 +80,7 @@ class Journal:
             listener(level, event, fields)
 
     def crash(self, error: BaseException) -> None:
-        """A bug: with its traceback, for the one who will look for it."""
+        """Log an unexpected exception with its traceback."""
         extra = {"fields": {"error": type(error).__name__}}
         self._logger.critical("crashed", exc_info=error, extra=extra)
 

@@ -12,7 +12,7 @@ __all__ = ["NEEDED_FILES", "allowed_files", "raise_open_files"]
 _OWN_FILES: Final = 128
 """Stores, logs, snapshots, pipes, listeners, and what the interpreter opens now and then."""
 NEEDED_FILES: Final = MAX_SESSIONS + MAX_HANDSHAKES + _OWN_FILES
-"""With as many sessions as a node takes."""
+"""The file descriptors that a node needs at its maximum number of sessions."""
 
 
 def allowed_files() -> tuple[float, float]:

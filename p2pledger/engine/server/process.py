@@ -36,8 +36,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _M_ARENA_MAX: Final = -8
 """The option of mallopt(3) that limits the heaps of glibc."""
 SWITCH_S: Final = 0.001
-"""Time for which the stepping task keeps the interpreter while the thread of the disk wants it: votes wait for that
-one."""
+"""The GIL switch interval. It bounds how long the disk thread, for which votes wait, is kept from running."""
 _SETTLED_S: Final = 1.0
 """By then a node has made most of the objects that it keeps."""
 
@@ -75,7 +74,7 @@ async def _run(config: ServerConfig, reporter: Reporter, control: int | None, is
 
 
 def _ask_for_death_signal() -> None:
-    """The second belt, beside the pipe, whose other end a careless sibling may hold open. Linux only."""
+    """Ask for a signal when the parent dies, in case a sibling holds the control pipe open. Linux only."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGUSR1), 0, 0, 0)
 

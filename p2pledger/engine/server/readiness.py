@@ -12,7 +12,7 @@ from p2pledger.primitives.chain.validators import Validators
 __all__ = ["AGREEING", "Readiness", "hears_enough"]
 
 AGREEING: Final = ("simplex", "poa")
-"""Engines that get nowhere without a quorum of validators."""
+"""The engines that need a quorum of validators to make progress."""
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class Readiness:
     keys: dict[int, bytes] = field(default_factory=dict)
     heard: set[int] = field(default_factory=set)
     validators: Validators | None = None
-    """Those of the present epoch; None: those of the genesis."""
+    """The validators of the current epoch; None means those of the genesis."""
 
     def saw(self, event: Event) -> None:
         match event:

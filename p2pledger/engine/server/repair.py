@@ -62,7 +62,7 @@ class Peers(Protocol):
     """The nodes that may have a good copy."""
 
     def names(self) -> list[str]:
-        """Return them in the order of asking."""
+        """Return the peers' names in the order in which to ask them."""
         ...
 
     def ask(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
@@ -196,7 +196,7 @@ class Repairer:
         return block
 
     def _sealed(self, data: bytes) -> Block:
-        """The identifier of a block does not cover its seal."""
+        """Verify a block's seal, which its identifier does not cover."""
         block = Block.decode(data)
         if self._genesis.engine == "simplex":
             is_right = not block.seal
@@ -235,7 +235,7 @@ class Repairer:
         return self._fetch(f"batch {digest.hex()}", fetch)
 
     def _receipts(self, block: Block, batches: list[core.Columns]) -> None:
-        """Those of the newest block can be verified only when the next one is final."""
+        """Repair a block's receipts. Those of the newest block can be verified only when the next one is final."""
         height, codes = block.height, b""
         stored = _intact(partial(self._store.receipts, height))
         if any(batch.count for batch in batches):
@@ -254,7 +254,7 @@ class Repairer:
             self._replace(ReceiptsRecord(height, block.id, codes), height)
 
     def _finalisation(self, block: Block) -> None:
-        """Nodes keep those of different blocks. One that no peer has is dropped, since a later one stands for it."""
+        """Repair a finalisation. Nodes keep different ones, so drop one that no peer has: a later one implies it."""
         store, header = self._store, block.header
         if _intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
             return
@@ -341,7 +341,7 @@ class Repairer:
         return 0
 
     def _take_snapshot(self, min_height: int, ask: _Ask) -> None:
-        """The lowest offer needs the fewest further blocks."""
+        """Fetch a peer's snapshot, preferring the lowest, which needs the fewest further blocks."""
         offers = reply_of(StorageAnswer, "storage", ask("storage")).snapshots
         height, size_bytes = min((offer for offer in offers if min_height <= offer[0] < 2**62), default=(0, 0))
         if not height:

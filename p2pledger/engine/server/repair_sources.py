@@ -55,7 +55,7 @@ class Sources:
             raise failure
 
     def names(self) -> list[str]:
-        """Those that have failed come last."""
+        """Return the peers' names, with those that have failed last."""
         own = self._keypair.public_key
         places = [Place(*address, key) for key, address in self.addresses().items() if key != own]
         places += [Place(*seed) for seed in self._config.seeds or ()]

@@ -1,4 +1,4 @@
-"""The file by which a quorum leaves the first rules version: each node reads it beside its configuration.
+"""The rules file, with which a quorum activates the successor of rules version 1. Each node reads its own copy.
 
 {"schema": "p2pledger.rules.proposal/1", "network": hex, "version": number, "epoch": number,
  "approvals": [[key hex, signature hex], ...]}
@@ -46,7 +46,7 @@ class RulesProposal:
     approvals: tuple[tuple[bytes, bytes], ...] = ()
 
     def approved_by(self, keypair: Keypair) -> Self:
-        """With this approval, and without those that were given before the proposal was changed."""
+        """Return the proposal with this approval added, and without approvals of an earlier text."""
         message = rules_message(self.network_id, self.version, self.epoch)
         return replace(self, approvals=approved_by(keypair, message, self.approvals))
 
@@ -87,7 +87,7 @@ async def watch_rules_file(
     found: Callable[[ActivateRules], Awaitable[None]],
     log: Callable[[str, str, tuple[tuple[str, str | int], ...]], None],
 ) -> None:
-    """Hands on what the file of a node says, now and whenever it has changed. What is wrong with it goes to the log."""
+    """Deliver the node's rules file now and after each change. An invalid file is logged."""
     path, seen = directory / RULES_FILE, 0
     while True:
         try:

@@ -1,4 +1,4 @@
-"""A node that runs, for whoever started it: what it can be told, what it can be asked, and how to stop it."""
+"""The handle of a running node, with which its owner controls, queries and stops it."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerFace]
 
 @dataclass(frozen=True, slots=True)
 class Stats:
-    """What this process has used, moved and done so far."""
+    """This process's resource usage, traffic and work so far."""
 
     height: int
     sessions: int
@@ -112,7 +112,7 @@ class RunningServer:
     ) -> None:
         self.port = port
         self.peer_addresses: Mapping[bytes, Address] = {}
-        """What ``set_peers`` was told last."""
+        """The addresses last passed to ``set_peers``."""
         self.votes = self.may_vote = votes
         self._clock = clock
         self._shaper = shaper
@@ -127,16 +127,16 @@ class RunningServer:
         self._sessions.set_peers(addresses)
 
     def shun(self, keys: Iterable[bytes]) -> None:
-        """Have no sessions with these node keys until other ones are named, nor with whom the manifest cuts off."""
+        """Refuse sessions with these node keys until the next call. The manifest's cut links stay cut."""
         self._sessions.shun({*keys, *self._shaper.cut_off})
 
     def trouble(self, trouble: Trouble) -> None:
-        """These faults of links from now on, and no others."""
+        """Replace the injected link faults."""
         self._shaper.trouble(trouble)
         self._sessions.shape(self._shaper.link_of)
 
     def skew(self, skew_ms: float) -> None:
-        """Let the node's clock be so far ahead of the machine's, or behind it."""
+        """Offset the node's clock from the machine's time; negative means behind."""
         self._driver.recheck_timer()
         self._clock.skew(skew_ms)
 

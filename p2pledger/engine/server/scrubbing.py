@@ -175,7 +175,7 @@ class Scrubber:
             self._reports[kind, item] = None
 
     def report_now(self, kind: str, item: int | bytes) -> None:
-        """The same from the node's own thread, which can wake the scrubber."""
+        """Like ``report``, but from the node's own thread, and it wakes the scrubber."""
         self.report(kind, item)
         self._woken.set()
 
@@ -283,7 +283,7 @@ class Scrubber:
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
 
     def _heights(self, reader: Store) -> Iterator[int]:
-        """Those that were final when the pass began or resumed, without those that are pruned meanwhile."""
+        """Yield the heights that were final when the pass began or resumed, skipping any that are pruned meanwhile."""
         last = self._last_height = self._last_height or reader.final_height
         if self.progress.next_height > last + 1:  # The block log was replaced.
             self.progress = replace(self.progress, next_height=0)

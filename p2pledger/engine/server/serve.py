@@ -93,7 +93,7 @@ if TYPE_CHECKING:
 __all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
 
 _BEHIND_MS: Final = 1_000
-"""How far the machine's clock may be behind the ledger before anybody is told."""
+"""How far the machine's clock may be behind the ledger before a warning is logged."""
 _REPAIRABLE: Final = (DamagedStore.code, "missing_block", "missing_batch", "no_snapshot")
 _POLL_S: Final = 0.01
 _NOTE_VOTES_S: Final = 2.0
@@ -162,7 +162,7 @@ def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | N
 
 @dataclass(frozen=True, slots=True)
 class OpenNode:
-    """Everything of a node that is open while it runs."""
+    """The open resources of a running node."""
 
     config: ServerConfig
     application: Application[Any]
@@ -178,7 +178,7 @@ class OpenNode:
     peer: PeerFace
     snapshots: SnapshotWriter
     addresses: Addresses | None
-    """Where the node finds others by itself."""
+    """The address book, if the node discovers its peers."""
     tracer: Tracer | None
     signer: WatchedSigner | None
 

@@ -24,7 +24,7 @@ class Shaper:
         chance = random.Random(f"{genesis.network_id.hex()} {name}")
         self._links = NodeLinks(topology, name, chance)
         self.cut_off = frozenset(key for key, other in self._names.items() if topology.is_cut(name, other))
-        """Keys of those with whom there is no session at all."""
+        """The keys of the nodes whose link to this one is cut."""
 
     def trouble(self, trouble: Trouble) -> None:
         self._links.trouble(trouble)

@@ -83,7 +83,7 @@ class SnapshotWriter:
 
     @classmethod
     def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
-        """Goes on after the newest snapshot that lies there."""
+        """Resume the schedule from the newest snapshot on disk."""
         newest = max(snapshots.heights(), default=0)
         return cls(snapshots, every, min(newest, final_height), journal)
 
@@ -141,7 +141,7 @@ def _size_bytes(version: core.Version) -> int:
 
 
 def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
-    """The newest snapshot that is whole, on this chain, and what it says it is; damaged ones are passed over."""
+    """Load the newest snapshot that is intact, is on this chain and matches its root. Damaged ones are skipped."""
     at_most = min(recovery.final_height, highest_start(store))
     for _ in range(_IMPORTED_STATES):
         if at_most < 1:

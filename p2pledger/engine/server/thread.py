@@ -1,4 +1,4 @@
-"""A thread that does one job after another for a task: ``trio.to_thread`` for somebody who asks all the time.
+"""A dedicated worker thread for one task: a cheaper ``trio.to_thread`` for frequent jobs.
 
 A way there and back costs about 40 us of processor time instead of 90 (docs/internals/decisions.md, "How records reach
 the disk"), and the thread is woken at once. Like there a job is never abandoned: whoever is cancelled waits for its

@@ -43,7 +43,7 @@ class Tracer:
         self._left_bytes = limit_bytes - size_bytes
 
     def note(self, mark: Mark, event: Event) -> None:
-        """The mark as of now; an arrival as of when the first and the last bytes of its frame came."""
+        """Record a mark at the current time, or an arrival at the times of its frame's first and last bytes."""
         if mark.stage is Stage.ARRIVED and isinstance(event, TimedReceived):
             self._write(line_of(event.begun_us, mark, "first_byte"))
             self._write(line_of(event.came_us, mark, "complete"))

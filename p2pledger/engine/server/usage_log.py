@@ -30,7 +30,7 @@ class Usage:
     memory_free_bytes: int
     memory_limit_bytes: int
     disk_bytes: int
-    """Of its directory without the snapshots, whose number varies."""
+    """The size of the node's directory without the snapshots, whose number varies."""
 
 
 async def log_usage(directory: Path, final_version: Callable[[], core.Version], journal: Journal) -> None:

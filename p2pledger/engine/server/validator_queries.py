@@ -104,7 +104,7 @@ class Exchange:
         return node.is_validator(key) and (before is None or before.signer_of(key) is None)
 
     def answer(self, query: Query) -> Answer:
-        """The query ``contacts``: none or the asker's own comes in, all signed ones go out."""
+        """Answer the query ``contacts``: accept the caller's own contact, if given, and return all signed contacts."""
         try:
             self._learn(query.arguments[:1])
         except PeerFault as fault:

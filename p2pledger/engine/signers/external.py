@@ -190,7 +190,7 @@ class ExternalSigner(Keypair):
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:
-    """The end of its input ends a program that behaves."""
+    """Stop the signer by closing its input, on which a well-behaved one exits."""
     for pipe in (process.stdin, process.stdout):
         if pipe is not None:
             pipe.close()

@@ -24,7 +24,7 @@ _MAX_RECORDS: Final = 64
 _FILE: Final = "rejected-pins"
 
 _unwritten: Final[dict[str, bytes]] = {}
-"""By token, the records that no folder has taken."""
+"""By token, the rejection records that could not be written to any folder."""
 
 
 def configured(token: str) -> str | None:

@@ -16,7 +16,7 @@ __all__ = ["anchor_of", "checked_height", "copy_database", "hand_over"]
 
 
 def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = lambda: None) -> None:
-    """Copies one moment of an SQLite file while its writer goes on. ``at_moment`` is called once that is fixed."""
+    """Copy a consistent snapshot of an SQLite file in use. ``at_moment`` is called once the snapshot is fixed."""
     with (
         translated(source.name),
         closing(sqlite3.connect(f"{source.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as reading,

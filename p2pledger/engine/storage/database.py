@@ -1,10 +1,10 @@
-"""One SQLite file: how it is opened, what binds it to its owner, and how its errors are told.
+"""One SQLite file: how it is opened, what binds it to its owner, and how its errors are reported.
 
 Write-ahead log with synchronous=FULL: a commit returns after the log is synced. The identity (format, network, node)
 is written in the transaction that creates the tables, so a file either has all of it or counts as not there yet.
 
 A file that nobody has open can be read where nobody can write: the index of its log then lies in memory, not in a file
-beside it. SQLite does that for whoever has the file to himself. Here the lock of the directory sees to that, and
+beside it. SQLite does that for a connection with exclusive access. Here the lock of the directory sees to that, and
 SQLite's own locks, which need a file that can be written, are left out.
 """
 
@@ -46,9 +46,9 @@ __all__ = [
 
 FORMAT_VERSION: Final = 1
 PRUNED_FORMAT: Final = 2
-"""Of a file that does not begin at the genesis (``pruning.py``)."""
+"""The format of a file that does not begin at the genesis (``pruning.py``)."""
 LOGGING_FORMAT: Final = 3
-"""Of a ``votes.db`` whose newest votes may be in the record log (``log_recovery.py``)."""
+"""The format of a ``votes.db`` whose newest votes may be in the record log (``log_recovery.py``)."""
 CHECKPOINT_PAGES: int = 1000
 """The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
 _PAGE_BYTES: Final = 4_096
@@ -59,7 +59,7 @@ _ROWS: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class FileKind:
-    """What a file is called, how it says what it is, and what stands in it."""
+    """A kind of database file: its name, identification and tables."""
 
     name: str
     application_id: int
@@ -76,7 +76,7 @@ _RAISED: Final = (sqlite3.Error, UnicodeDecodeError, OSError)
 
 
 def _told(file: str, error: Exception) -> P2PLedgerError:
-    """DamagedStore or StorageFailed that names the file."""
+    """Return the DamagedStore or StorageFailed for an error, naming the file."""
     if isinstance(error, sqlite3.Error):
         # Errors of the Python module itself (a closed connection) carry no code.
         code = getattr(error, "sqlite_errorcode", 0) & 0xFF
@@ -235,7 +235,7 @@ class Connection:
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """All or nothing, and durable when the block is left without an error."""
+        """Run the block in one transaction, which is durable when the block ends without an error."""
         with self.lock:
             self.begin()
             try:
@@ -254,7 +254,7 @@ class Connection:
         self.run("COMMIT")
 
     def undo(self) -> None:
-        """Give up the transaction, if there is one. A failed ``end`` may have done so; its error is the one to tell."""
+        """Roll back any open transaction. A failed ``end`` may have done so already, and its error takes precedence."""
         with self.lock:
             if self._sqlite.in_transaction:
                 try:
@@ -279,7 +279,7 @@ class Connection:
     # Identity
 
     def create(self, meta: dict[str, bytes]) -> None:
-        """Make the tables and say whose they are, in one transaction."""
+        """Create the tables and record their owner, in one transaction."""
         with self.transaction():
             for table in self.kind.tables:
                 self.run(table.create)

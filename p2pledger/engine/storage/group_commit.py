@@ -63,7 +63,7 @@ def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:
 
 
 def write_votes(file: Connection, votes: Sequence[VoteRecord]) -> None:
-    """Inside the caller's transaction. AssertionError if a vote contradicts a stored one, or another of these."""
+    """Write votes in the caller's transaction. AssertionError if one conflicts with a stored or another new vote."""
     rows = [VOTES.seal(to_u64(vote.view), int(vote.kind), to_u64(vote.epoch), vote.block, vote.data) for vote in votes]
     if file.insert(VOTES, rows) == len(rows):
         return
@@ -109,7 +109,7 @@ class GroupWriter:
         self.forget_all()
 
     def forget_all(self) -> None:
-        """A group was given up: what was written is not there, and nothing is gathered."""
+        """Clear the caches and the pending rows after an aborted group."""
         self._newest: tuple[int, bytes] | None = None
         self._open_blocks: dict[bytes, _Row] = {}
         self._open_batches: set[bytes] = set()

@@ -37,7 +37,7 @@ def number_in(file: Connection, name: str) -> int:
 
 
 def set_anchor(chain: Connection, height: int) -> None:
-    """Inside the caller's transaction."""
+    """Record the anchor's height, in the caller's transaction."""
     chain.run("CREATE TABLE IF NOT EXISTS pruned_batches (digest BLOB PRIMARY KEY) WITHOUT ROWID")
     chain.run(f"PRAGMA user_version = {PRUNED_FORMAT}")
     chain.set_meta("anchor", to_u64(height))
@@ -84,7 +84,7 @@ def _final_block(chain: Connection, height: int) -> Block | None:
 
 
 def delete_votes(votes: Connection, below_view: int) -> None:
-    """A producer's newest promise stays, however old it is: it sums up those before."""
+    """Delete old votes. A producer's newest promise is always kept, since it implies all earlier ones."""
     below = to_u64(max(below_view, number_in(votes, "floor")))
     with votes.transaction():
         promise = votes.row("SELECT max(view) FROM votes WHERE kind = ? AND view < ?", (SEAL_KIND, below))

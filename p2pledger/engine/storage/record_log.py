@@ -88,12 +88,12 @@ class Cursor(NamedTuple):
 
     @classmethod
     def stored_in(cls, file: Connection) -> Cursor:
-        """How far a database has stored the log."""
+        """Return the position up to which a database has stored the log."""
         data = file.meta("log")
         return cls() if data is None else cls(*_CURSOR.unpack(data))
 
     def store_in(self, file: Connection) -> None:
-        """Inside the caller's transaction."""
+        """Save the cursor in a database, in the caller's transaction."""
         file.set_meta("log", _CURSOR.pack(*self))
 
 

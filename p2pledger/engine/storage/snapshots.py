@@ -75,7 +75,7 @@ def _checked(file: IO[bytes], size_bytes: int, path: Path) -> bytes:
 
 
 def _name(height: int) -> str:
-    """Of a file, without its suffix; names sort as heights do."""
+    """Return a snapshot's file name without its suffix. Names sort by height."""
     return f"{height:020d}"
 
 

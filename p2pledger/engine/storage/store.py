@@ -117,7 +117,7 @@ class StoredBlock:
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """What a node needs to go on where it stopped.
+    """The data that a node needs to resume after a restart.
 
     ``height`` is that of the newest final block, 0 when only the genesis is; ``block`` is then empty and ``view`` 0.
     ``votes``, ``certificates``: those of views from ``view`` on, and in any case the newest finalisation and a
@@ -157,7 +157,7 @@ def _batch(row: Sequence[Column]) -> BatchRecord:
 
 
 class Store:
-    """The two logs, open. Any thread may call; one commit runs at a time, and reads do not wait for its sync.
+    """The open block log and vote log. It is thread-safe: one commit runs at a time, and reads do not wait for it.
 
     ``notes`` are sentences about what was found when it was opened; ``may_vote`` says whether this node may vote.
     """
@@ -308,7 +308,7 @@ class Store:
         return store
 
     def close(self) -> None:
-        """Let go of the files and of the directory. Waits for a commit that is running; again does nothing."""
+        """Close the files and unlock the directory, after any running commit. Closing twice is harmless."""
         with self._closing, ExitStack() as stack:
             stack.callback(self._lock.release)
             stack.push(self._scratch)
@@ -578,7 +578,7 @@ class Store:
 
     @property
     def final_height(self) -> int:
-        """Of the newest final block that is in ``chain.db``; 0 if there is none."""
+        """Return the height of the newest final block in ``chain.db``; 0 if there is none."""
         return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
 
     def keeps(self, height: int) -> bool:
@@ -596,7 +596,7 @@ class Store:
 
     @contextmanager
     def _one_moment(self) -> Iterator[Connection]:
-        """Several reads that see the same moment."""
+        """Run several reads in one consistent snapshot."""
         with self._reader.lock:
             self._reader.run("BEGIN")
             try:
@@ -620,7 +620,7 @@ class Store:
         return None if row is None else _certificate(row)
 
     def load(self, *, counts_votes: bool = True) -> Recovered:
-        """What a node needs to go on. DamagedStore names the row that cannot be read.
+        """Return the data that a node needs to resume. DamagedStore names an unreadable row.
 
         Counting reads the whole vote log; without ``counts_votes``, ``vote_count`` is 0.
         """
@@ -702,7 +702,7 @@ class Store:
             return None if row is None else _block(self._block_row(chain, FINALS.open(row)[1])).data
 
     def block_data(self, block_id: bytes) -> bytes | None:
-        """The same for a block, final or not, by its id."""
+        """Return the bytes of a block, final or not, by its id."""
         row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
         return None if row is None else _block(row).data
 
@@ -820,7 +820,7 @@ def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> byt
 
 
 def verify_directory(directory: Path, *, name: str) -> Iterator[Finding]:
-    """The same for a directory that no node has open, also for one that ``Store.open`` refuses as damaged.
+    """Like ``Store.verify``, for a directory that no node has open, even one that ``Store.open`` refuses as damaged.
 
     DirectoryInUse while a node runs, UnknownFormat for files of another program. Nothing in it changes.
     """

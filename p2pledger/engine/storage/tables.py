@@ -67,12 +67,12 @@ each.
 
 
 def to_u64(number: int) -> bytes:
-    """The 8 bytes under which a number of a peer's choosing is kept."""
+    """Encode an unsigned 64-bit number, such as one that a peer chose, as 8 bytes for storage."""
     return number.to_bytes(8, "big")
 
 
 def from_u64(column: bytes) -> int:
-    """The number in such 8 bytes."""
+    """Decode the output of ``to_u64``."""
     return int.from_bytes(column, "big")
 
 
@@ -102,7 +102,7 @@ def checksum(table: str, columns: Sequence[Column]) -> bytes:
 
 
 def row_name(key: Sequence[Column]) -> str:
-    """A key as people read it."""
+    """Format a row's key for messages."""
     parts = []
     for column in key:
         if type(column) is bytes:
@@ -129,12 +129,12 @@ class Table:
     file: str
     name: str
     noun: str
-    """What one row is, for sentences."""
+    """The name of one row, for messages."""
     columns: tuple[str, ...]
     key_width: int
     create: str
     select: str = field(init=False)
-    """Ends after the table's name: append WHERE and ORDER BY."""
+    """The SELECT statement up to the table's name. Append WHERE and ORDER BY."""
     walk: str = field(init=False)
     """Some rows after a rowid, each led by its own: parameters are that rowid and how many rows."""
     names: str = field(init=False)
@@ -162,7 +162,7 @@ class Table:
         return bool(row[-1] == checksum(self.name, row[:-1]))
 
     def row_name(self, row: Sequence[Column]) -> str:
-        """What people call this row."""
+        """Return a row's name for messages."""
         return f"{self.noun} {row_name(row[: self.key_width])}"
 
     def open(self, row: Sequence[Column]) -> tuple[Column, ...]:

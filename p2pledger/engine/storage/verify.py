@@ -55,7 +55,7 @@ def block_of(row: Sequence[Column]) -> Block:
 
 
 def decoded_block(columns: Sequence[Column]) -> Block:
-    """The same for columns whose checksum needs no check."""
+    """Like ``block_of``, for columns whose checksum needs no check."""
     block_id, height, view, parent, data = columns
     what = f"block {block_id.hex()} at height {from_u64(height)} is damaged"
     try:
@@ -129,7 +129,7 @@ def _orderer(connection: Connection, digest: Column) -> Block | None:
 
 
 def _chain_findings(connection: Connection) -> Iterator[Finding]:
-    """What single rows cannot show."""
+    """Find the inconsistencies between rows."""
     below: tuple[int, bytes] | None = None
     is_first = True
     for rows in connection.walk(FINALS, _CHUNK_ROWS):

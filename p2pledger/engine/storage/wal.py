@@ -36,7 +36,7 @@ _MAGIC: Final = 0x377F0682
 
 @dataclass(frozen=True, slots=True)
 class WalTail:
-    """What stands in a log: frames up to the last good commit, frames after it, and commits among those."""
+    """A summary of a log: the frames up to the last valid commit, the frames after it, and the commits among those."""
 
     committed_frames: int
     lost_frames: int

@@ -52,7 +52,7 @@ class Writer:
         """Appends add at the end and transfers delete at the front; each is one atomic operation."""
         self._cursor = Cursor()
         self._final_height = self._stored_height = 0
-        """Of the newest final block that this writer has put into the log, and into ``chain.db``."""
+        """The heights of the newest final block that this writer has put into the log, and into ``chain.db``."""
         self._hurries_final = False
         self.final_stored: Callable[[], None] = lambda: None
         self._recent_votes: dict[tuple[int, int, int], bytes] = {}

@@ -43,17 +43,17 @@ __all__ = ["main"]
 _LOOK_EVERY_S: Final = 0.5
 """How often it looks for work without being woken."""
 _REST: Final = 4
-"""Times as long as the last blocks took it rests, so that under load the next ones gather: together they cost less."""
+"""After indexing, rest this many times as long as it took. Under load blocks then accumulate, and cost less each."""
 _BURST_S: Final = 0.1
 """Idle time that counts towards later rests, so that a few blocks after a pause need not wait."""
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
-"""Blocks behind the node from which on it does not rest."""
+"""The lag, in blocks, from which the index does not rest."""
 _HOLD_NOTE_S: Final = 600.0
 """How often it says that pruning waits for a hold."""
 _MAX_NOTED: Final = 64
 _NICENESS: Final = 10
-"""Where processors are scarce, trades come first."""
+"""The index runs at a low priority, so that the node gets the processor first."""
 
 
 def _tell(**values: object) -> None:
@@ -72,7 +72,7 @@ class _Pace:
         self._woken.set()
 
     async def follow_node(self) -> None:
-        """End with the node, at once: whatever was not written can be made again, and the next node may be starting."""
+        """Exit as soon as the node does. Unwritten data can be rebuilt, and the next node may be starting."""
         async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
             while await node.receive_some():
                 self._has_asked = False

@@ -42,7 +42,7 @@ class Execution:
         return self.newest[1]
 
     def execute_next(self) -> tuple[Block, Outcome, list[core.Columns]]:
-        """The block above the newest one that was executed. NodeStopped where it does not fit what came out."""
+        """Execute the next block. Raises NodeStopped if its header does not match the previous block's result."""
         block = Block.decode(self._finals.block(self.block.height + 1))
         header = block.header
         fits = header.parent == self.block.id and header.parent_state_root == self.version.root()

@@ -36,13 +36,13 @@ __all__ = ["Follower"]
 _MOST_BLOCKS: Final = 256
 """Most blocks that are written together."""
 _MOST_TRANSACTIONS: Final = 20_000
-"""Transactions from which on no further block joins them."""
+"""The number of transactions at which a write takes no further blocks."""
 _MIN_ITEMS: Final = 200_000
 _STATE_ROWS_PER_ITEM: Final = 2
 """No further block joins them once their ``Packed.items`` reach ``_MIN_ITEMS`` and half the state's rows.
 So their memory is bounded by the state's."""
 _FAR_BEHIND: Final = 4
-"""Distances between snapshots of the node: an index that keeps up always finds one of these nearer than that."""
+"""The lag, in snapshot intervals, beyond which the index needs its own snapshot. Otherwise the node has one."""
 
 
 class Follower:
@@ -52,9 +52,9 @@ class Follower:
         self._directory = config.directory
         self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
         self._most_again = _FAR_BEHIND * config.snapshot_every
-        """Most blocks that a start is to execute again."""
+        """The most blocks that a start should have to execute again."""
         self._refused_height = 0
-        """At which the disk did not take a snapshot."""
+        """The height at which writing a snapshot last failed."""
         self._genesis = genesis
         self._finals = finals
         self._index = index
@@ -114,7 +114,7 @@ class Follower:
         return history
 
     def _keep_snapshot(self) -> None:
-        """Sees to it that the next start finds one that is near: one of the node's, or else one of its own."""
+        """Ensure that the next start finds a recent snapshot: one of the node's, or else the index's own."""
         height = self._block.height
 
         def is_near(heights: Iterable[int]) -> bool:

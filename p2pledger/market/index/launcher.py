@@ -19,9 +19,9 @@ __all__ = ["keep_index"]
 
 _FIRST_PAUSE_S: Final = 0.5
 _LAST_PAUSE_S: Final = 60.0
-"""Between an end and the next start; each is twice as long as the one before, until one has run for as long as this."""
+"""The longest pause before a restart. Pauses double until a process has run for this long."""
 _PATIENCE_S: Final = 2.0
-"""For an index that is to end."""
+"""How long to wait for the index process to exit."""
 
 
 Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
@@ -47,7 +47,7 @@ async def keep_index(
 
 
 async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None) -> str:
-    """One process, from its start to its end; why it has ended."""
+    """Run one index process until it ends, and return the reason."""
     command = module_command("p2pledger.market.index", str(directory))
     try:
         process = await open_child(command, env=environment_for(directory / KEY_FILE), start_new_session=False)
@@ -87,7 +87,7 @@ async def _wake(process: trio.Process, blocks: BlockSignal) -> None:
 
 
 def _object_in(line: bytes) -> dict[str, Any]:
-    """What it tells; anything else is a note."""
+    """Parse a line of the process's output as a JSON object. Any other line becomes a note."""
     try:
         said = parse_json(line)
     except ValueError:

@@ -11,7 +11,7 @@ BEHIND_ALL: Final = b"\xff" * 129
 """Sorts after every key, since none has more than 128 bytes."""
 
 Version = tuple[bytes, int, bytes | None]
-"""A key, a height, and the row from then on."""
+"""One version of a row: its key, the height from which it applies, and its value."""
 Chunk = tuple[int, int, Sequence[Any]]
 """A height, the place of the last of some entries in that block's part of a stream, and these entries."""
 

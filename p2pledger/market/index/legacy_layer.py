@@ -48,7 +48,7 @@ SELECT key, (
     SELECT value FROM rows WHERE tbl = ?1 AND key = keys.key AND height <= ?2 ORDER BY height DESC LIMIT 1
 ) AS value FROM keys WHERE key IS NOT NULL AND value IS NOT NULL LIMIT ?5
 """
-"""From key to key, so that it costs the same whether a row was changed once or a million times."""
+"""A query that seeks from key to key, so that its cost does not depend on the number of a row's versions."""
 _MAX_INTEGER: Final = 2**63 - 1
 _ZLIB: Final = 0x78
 """The first byte of compressed entries. Others begin as a MessagePack array."""

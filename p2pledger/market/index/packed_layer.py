@@ -28,11 +28,11 @@ from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, selected, stream_number
 
 _SORTED_IN_MEMORY: Final = 100_000
-"""Records. More are sorted on disk."""
+"""The most records that are sorted in memory. More are sorted on disk."""
 _WINDOW_BYTES: Final = 32_768
 """Events that begin within so many bytes of a journal are read together."""
 _EVENT_BYTES: Final = 400
-"""Few events are longer."""
+"""The assumed maximum size of an event. Few are longer."""
 _DIRECTORY_PAGE: Final = 32
 
 

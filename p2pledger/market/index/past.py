@@ -1,4 +1,4 @@
-"""The market as any block left it: what views tell, from the index of a node.
+"""Answers the market's views for any past block, from a node's index.
 
 The process of the index answers clients with it, and so may any other one on this machine that reads along.
 """
@@ -52,7 +52,7 @@ from p2pledger.primitives.text.dates import day_of_text
 __all__ = ["NotKept", "Past"]
 
 _NO_KEY: Final = bytes(32)
-"""Of readers who show none."""
+"""The placeholder key of a reader that has none."""
 _MAX_LINES: Final = 100
 _MAX_CANDIDATES: Final = 2_000
 """Instructions of one reference that are looked at, the newest first."""
@@ -68,7 +68,7 @@ class NotKept(Exception):
 
 
 class Past:
-    """``newest`` gives the newest state, where it is at hand; otherwise that is read from the index, too.
+    """Reads past states. ``newest`` returns the newest state if it is in memory; otherwise the index supplies that.
 
     The newest state decides access, whatever height is asked for.
     """
@@ -88,7 +88,7 @@ class Past:
 
     @classmethod
     def beside(cls, directory: Path) -> Past:
-        """Of the node of this directory, for another process. StorageFailed ``no_index`` where it has none."""
+        """Open a node's index from another process. Raises StorageFailed ``no_index`` if the directory has none."""
         genesis, key = load_genesis(directory), load_keypair(directory).public_key
         index = IndexReader(directory / INDEX_FOLDER, genesis.network_id)
         try:
@@ -154,7 +154,7 @@ class Past:
         return [Turn.decode(data) for data in self.finals.turns()]
 
     def height_at(self, time_ms: int) -> int:
-        """The last block that was not later. NotKept where all are."""
+        """Return the height of the last block at or before this time. Raises NotKept if all blocks are later."""
         height = self.index.height_at(time_ms)
         if height < 0:
             raise NotKept(0, "the network is younger than that; its first block has height 0")
@@ -186,11 +186,11 @@ class Past:
         return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
-        """What may be told to a key, in a session of this name."""
+        """Return the read access of a key, in a session of this name."""
         return Reader(self._newest(), key, session, self.node_key)
 
     def place(self, height: int) -> BlockContext:
-        """Where a view stands that is asked for a height. NotKept where the index has not come so far."""
+        """Return the context of a view at a height. Raises NotKept if the index has not reached that height."""
         newest = self.index.height
         if not 0 <= height <= newest:
             raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")

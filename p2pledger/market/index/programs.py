@@ -120,7 +120,7 @@ def _line(height: int, time_ms: int, entry: Any) -> RunLine:
 
 
 class _Replay:
-    """A host that gives the answers that the ledger gave."""
+    """A program host that replays the ledger's recorded answers."""
 
     def __init__(self, index: IndexReader, height: int, inputs: Inputs) -> None:
         self._states = Books(index.at(height)), Books(index.at(height - 1))  # The block may have cleared a program.

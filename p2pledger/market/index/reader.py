@@ -105,7 +105,7 @@ class IndexReader:
             self._layers = [*((LegacyLayer(queries), last) for (last,) in migrated), (PackedLayer(queries), NEWEST)]
 
     def _follow(self) -> None:
-        """Goes over to the file that has taken the place of the one that is open."""
+        """Switch to the file that has replaced the open one."""
         with self._reading:
             is_migrated = self._format != INDEX_FORMAT and self._rows("PRAGMA user_version") != [(self._format,)]
             if is_migrated or not self.path.exists() or self.path.stat().st_ino != self._file:
@@ -327,7 +327,7 @@ class IndexReader:
         return sorted(found.items())
 
     def _places(self, ids: set[bytes]) -> dict[bytes, set[tuple[int, int]]]:
-        """(height, index) of all that may be these transactions."""
+        """Return the (height, index) candidates for these transaction identifiers."""
         # First of all: what becomes a run meanwhile is found twice, and not missed.
         [(listed,)] = self._rows("SELECT coalesce(max(height), 0) FROM runs")
         gathered = self._rows("SELECT height, ids FROM blocks WHERE height > ?", listed)
@@ -468,7 +468,7 @@ def _found(listed: bytes, begins: bytes) -> Iterator[int]:
 
 
 class PastState:
-    """Rows as they stood after a block, with the face of a state: views read it as they read the newest one."""
+    """The rows after a past block, with the interface of a state, so that views read it like the newest one."""
 
     def __init__(self, index: IndexReader, height: int) -> None:
         self._index = index

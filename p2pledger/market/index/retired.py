@@ -30,7 +30,7 @@ _SHORT_NAME_BYTES: Final = 16
 
 
 class _Watched:
-    """A state that notes the rows that were asked for in vain."""
+    """A state that records the keys of the missing rows that were requested."""
 
     def __init__(self, state: Readable) -> None:
         self._state, self.scan = state, state.scan

@@ -47,7 +47,7 @@ CREATE TABLE directory (
 """
 _LOG_BYTES: Final = 1 << 20
 _LOG_WRITES: Final = 256
-"""Either fills the log."""
+"""The log is full when it reaches either of these limits."""
 _PAGE_BYTES: Final = 12_140
 """With a key and the checksum, this fills three pages of SQLite. Larger ones compress better, and are read slower."""
 _COMPRESSED_AT_ONCE: Final = 1 << 19
@@ -58,7 +58,7 @@ _VERSIONS_PER_ROW: Final = 5
 _SPARE_VERSIONS: Final = 4_096
 """A segment ends when it holds ``_VERSIONS_PER_ROW`` versions for each current row, and this many more."""
 _FILTER_BITS: Final = 10
-"""For each record."""
+"""The bits of a Bloom filter for each record."""
 _PRUNED_PAGES: Final = 500
 """The most that one step of pruning deletes."""
 _DISCARDED: Final = -1

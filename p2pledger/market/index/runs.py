@@ -41,9 +41,9 @@ _FILTERED_BYTES: Final = 32
 _MEMORY_PAGE_BYTES: Final = 8_192
 _CACHED_PAGES: Final = 384
 _MAX_PAGES: Final = 8
-"""In one query."""
+"""The most pages that one query fetches."""
 _CACHED_SEGMENTS: Final = 3
-"""Of each space."""
+"""The number of segments cached for each space."""
 _COLUMNS: Final = "run, is_base, first, last, size, records"
 _BASES: Final = "SELECT last FROM sorted_runs INDEXED BY runs_by_space WHERE space = ?1 AND is_base"
 _SEGMENT: Final = f"""
@@ -128,7 +128,7 @@ class StoredRun:
 
 
 class MemoryRun:
-    """Records of the log, with the face of a stored run."""
+    """Records of the log, with the interface of a stored run."""
 
     def __init__(self, first: int, last: int, records: bytes) -> None:
         self.first, self.last, self.size = first, last, len(records)

@@ -63,9 +63,9 @@ _MOST_OPEN: Final = 64
 _MOST_WAIT_MS: Final = 20_000
 """Longest time for which a question for events waits."""
 _PATIENCE_S: Final = 5.0
-"""For a height that another node has told: this one may be a little behind."""
+"""How long to wait for a height that another node has reported, since this one may lag a little."""
 _SHORT_PATIENCE_S: Final = 1.0
-"""The same where the newest height answers as well."""
+"""The shorter wait, when the newest height is an acceptable answer too."""
 _MOST_ARGUMENTS: Final = 16
 _MOST_WORKERS: Final = 2
 """Questions about past states that are worked out at the same time."""
@@ -74,7 +74,7 @@ _OUTCOMES_AT_ONCE: Final = 128
 _MOVEMENT: Final = 0
 _EVERYBODY: Final = bytes(32)
 _ANY_BLOCK: Final = b""
-"""The stream of those who wait for a height."""
+"""The stream key of the readers that wait for any block."""
 
 
 class _NoAnswer(Exception):
@@ -84,7 +84,7 @@ class _NoAnswer(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _State:
-    """The state after an earlier block, as questions to a node read the newest one."""
+    """A past state, with the interface through which a node's queries read the newest one."""
 
     final_height: int
     final_version: Readable
@@ -128,7 +128,7 @@ class Service:
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
         self._news: dict[bytes, trio.Event] = {}
-        """By account that somebody waits for: set when something has happened to it."""
+        """By awaited account, an event that is set when the account has new entries."""
 
     def _is_validator(self, key: bytes) -> bool:
         return validators_in_force(self._follower.version, U64_MAX).signer_of(key) is not None
@@ -144,7 +144,7 @@ class Service:
         return bool(self._news)
 
     def tell(self, accounts: Iterable[bytes]) -> None:
-        """The index has new blocks, in which something has happened to these."""
+        """Wake the readers that wait for these accounts or streams, which have entries in new blocks."""
         touched = {_ANY_BLOCK, *accounts}
         for account in list(self._news) if _EVERYBODY in touched else touched & self._news.keys():
             self._news.pop(account).set()
@@ -235,7 +235,7 @@ class Service:
             raise _NoAnswer("index_behind", f"{error}: ask again when it has caught up") from None
 
     async def _reach(self, height: int) -> None:
-        """Gives the index some time to come to a height that is final, or may be any moment."""
+        """Wait briefly for the index to reach a height that is final, or soon will be."""
         await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
 
     async def _wait_for(self, height: int, patience_s: float) -> None:
@@ -259,7 +259,7 @@ class Service:
         return found.result
 
     def _answer_at(self, height: int, query: Query, reader: Identity) -> Answer:
-        """In a thread: what is asked may take reading the whole state."""
+        """Answer a query about a past state. It runs in a thread, since it may read the whole state."""
         past, key, session = self._past, reader.node_key, reader.name
         try:
             past.place(height)
@@ -345,7 +345,7 @@ class Service:
         return answer
 
     async def _happened_to(self, account: bytes) -> None:
-        """Returns when something has."""
+        """Wait until the account or stream has new entries."""
         news = self._news.setdefault(account, trio.Event())
         self._on_wait()
         try:

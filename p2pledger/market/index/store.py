@@ -59,7 +59,7 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 
 _GATHERED: Final = 4_096
-"""Transactions that are found by looking through their blocks, before they become a run."""
+"""The number of transactions that are found by scanning their blocks before they are written as a run."""
 _MERGED: Final = 16
 """Runs that are merged into one."""
 _BITS: Final = (8, 12, 16)
@@ -68,7 +68,7 @@ merged, because that would delay event streams."""
 _CHECKPOINT_PAGES: Final = 4_000
 _WRITER_CACHE_KIB: Final = 16_384
 _MAX_SUBTREES: Final = 1_024
-"""About as many as a market has. It only decides when their segment ends."""
+"""An estimate of a market's number of subtrees. It only determines when their segment ends."""
 _RECENT_MS: Final = 3_600_000
 """For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
 _PRUNED_BLOCKS: Final = 64
@@ -197,7 +197,7 @@ class Index(IndexReader):
     # --- writing ------------------------------------------------------------------------------------------------------
 
     def write(self, histories: Sequence[History]) -> None:
-        """The next blocks, all or none. StorageFailed where the disk does not take them."""
+        """Write the next blocks atomically. Raises StorageFailed if the disk refuses them."""
         assert self.height in (-1, histories[0].height - 1), "a block is missing"
         packed = [packed_of(history) for history in histories]
         with self._transaction():

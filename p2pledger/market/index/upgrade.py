@@ -32,7 +32,7 @@ def upgrade(queries: Queries, found_format: int, runs: RunWriter) -> None:
 
 
 def _to_format_5(queries: Queries) -> None:
-    """Its blocks get no headers and no marks. Business causes need the blocks, so ``migration.py`` adds them later."""
+    """Upgrade to format 5, without headers and marks. ``migration.py`` adds business causes later, from the blocks."""
     for statement in (
         *(f"CREATE TABLE {table}" for table in ADDED_TABLES),
         "CREATE INDEX entries_by_height ON entries (height)",

@@ -65,7 +65,7 @@ _ASKED_VIEWS: Final = 64
 _FALLBACK_VIEWS: Final = 256
 """[D] Views without collectors after a resend. Among few validators a cut link fails a collector in each rotation."""
 _COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
-"""[D] The leaders of the views so many later collect the votes of a kind."""
+"""[D] For each kind of vote, the offsets of the later views whose leaders collect it."""
 
 
 class Simplex(Engine):
@@ -118,7 +118,7 @@ class Simplex(Engine):
         self._ahead: list[Effect] = []
         """Effects that go before the records of this step."""
         self.counters: Counter[str] = Counter()
-        """What was ignored, by reason."""
+        """Counts of ignored inputs, by reason."""
 
         # The chain: what is final, what proves it, and what is above it.
         own_blocks = [block for block in recovered.blocks if block.header.epoch == self._epoch]
@@ -181,7 +181,7 @@ class Simplex(Engine):
 
     @property
     def validators(self) -> Validators:
-        """Those of the epoch."""
+        """The validators of the epoch."""
         return self._validators
 
     @property
@@ -200,7 +200,7 @@ class Simplex(Engine):
         return self._ended
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
-        """What brings a late peer to where this engine is: good to send once to a peer that connects."""
+        """Return the certificates that bring a lagging peer to this view. Send them once when a peer connects."""
         newest = self._previous if self._final_certificate is None else self._final_certificate
         found = [] if newest is None else [newest]
         if not self._ended:
@@ -208,7 +208,7 @@ class Simplex(Engine):
         return tuple(found)
 
     def set_timeouts(self, view_timeout_ms: int, view_timeout_cap_ms: int) -> None:
-        """Other timeouts, from the next step on. Validators need not change at once: safety depends on no clock."""
+        """Change the timeouts from the next step on. Validators may do so at different times: safety needs no clock."""
         if (view_timeout_ms, view_timeout_cap_ms) != self._timeouts_ms:
             self._timeouts_ms = view_timeout_ms, view_timeout_cap_ms
             silent, self._pace = self._pace.silent, Pace(*self._timeouts_ms)
@@ -288,7 +288,7 @@ class Simplex(Engine):
     # --- the two doors ----------------------------------------------------------------------------------------------
 
     def start(self, now_ms: int) -> Sequence[Effect]:
-        """Hands over what is linked, asks for what is missing, and says again what was said before a restart."""
+        """Deliver the linked blocks, request missing ones, and resend the messages from before a restart."""
         self._now_ms = self._entered_ms = self._moved_ms = now_ms
         if self._has_work():
             self._resend()
@@ -301,7 +301,7 @@ class Simplex(Engine):
         return self._finish()
 
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
-        """One input, at one time. Effects must be obeyed in order; at most one of them is a Persist."""
+        """Process one input at the given time. Execute the effects in order; at most one of them is a ``Persist``."""
         self._now_ms = max(now_ms, self._now_ms)
         self._take(event)
         return self._finish()
@@ -336,7 +336,7 @@ class Simplex(Engine):
             raise TypeError(f"no such input: {event!r}")
 
     def _finish(self) -> tuple[Effect, ...]:
-        """Draws all conclusions, sets the timer, and puts the records of this step before everything else."""
+        """End a step: apply all rules that are due, set the timer, and put its records ahead of its messages."""
         while not self._ended and (
             self._end() or self._link() or self._finalise() or self._propose() or self._notarise()
         ):
@@ -353,7 +353,7 @@ class Simplex(Engine):
     # --- restart ----------------------------------------------------------------------------------------------------
 
     def _recover(self, recovered: Recovered) -> None:
-        """Own votes and certificates back into place; the view is the highest that they speak of."""
+        """Restore this node's votes and certificates, and enter the highest view that they imply."""
         final_view = recovered.final.view
         certificates = [certificate for certificate in recovered.certificates if certificate.epoch == self._epoch]
         for certificate in certificates:
@@ -398,7 +398,7 @@ class Simplex(Engine):
     # --- epochs -----------------------------------------------------------------------------------------------------
 
     def _is_of_this_epoch(self, event: VoteArrived | ProposalArrived | CertificateArrived, epoch: int) -> bool:
-        """[D] Whether a message is to be judged here and now; else it is kept, or answered, or counted."""
+        """[D] Return whether a message belongs to this epoch. Others are buffered, answered or counted."""
         if epoch == self._epoch and not self._ended:
             return True
         self.counters["other_epoch"] += 1
@@ -538,7 +538,7 @@ class Simplex(Engine):
         return None
 
     def _on_certificate_wanted(self, wanted: CertificateWanted) -> None:
-        """[D] Answers what is missing at a peer, the finalisation first: it may make the rest needless."""
+        """[D] Send a peer the certificates that it lacks. The finalisation goes first, as it may supersede the rest."""
         self._hear(wanted.sender)
         answer: list[Certificate] = []
         if self._previous is not None and wanted.from_view <= self._previous.view:
@@ -554,7 +554,7 @@ class Simplex(Engine):
         self._out.extend(Send(wanted.sender, certificate) for certificate in answer)
 
     def _on_block(self, block: Block) -> None:
-        """[D] A block that a certificate, or a descendant that one names, made necessary."""
+        """[D] Accept a fetched block that is certified, or is an ancestor of a certified block."""
         if block.id not in self._tree.missing:
             self.counters["unasked_block"] += 1
             return
@@ -604,7 +604,7 @@ class Simplex(Engine):
         self._count(self._view, VoteKind.NOTARISE, built.block.id)
 
     def _on_final_reached(self, ref: BlockRef) -> None:
-        """[D] A node that catches up gets final blocks in pieces. What lies below is neither fetched nor kept."""
+        """[D] Advance to a final block that the node got by syncing. Earlier blocks are neither fetched nor kept."""
         if ref.view <= self.final.view:
             return
         self._tree.advance(ref, None)
@@ -653,7 +653,7 @@ class Simplex(Engine):
             self._accept(certificate)
 
     def _accept(self, certificate: Certificate, sender: bytes = b"") -> None:
-        """[P4] Keeps a valid certificate, passes it on, and goes where it leads. No ``sender``: counted here."""
+        """[P4] Store a valid certificate, forward it, and advance the view. No ``sender``: it was built here."""
         view, kind = certificate.view, certificate.kind
         self._moved_ms = self._now_ms
         if self._overlaps and view >= self._view and self._work_since_ms is not None:
@@ -855,7 +855,7 @@ class Simplex(Engine):
     # --- parents ----------------------------------------------------------------------------------------------------
 
     def _best_parent(self, view: int) -> BlockRef | None:
-        """[P1] What an own block of ``view`` may stand on; certificates that are missing for it are asked for."""
+        """[P1] Return the parent for this node's proposal in ``view``, and request any certificates that it lacks."""
         parent, in_doubt = self._rounds.best_parent(view, self._base(), self._tree.linked)
         if in_doubt is not None:
             self._want_certificates(*in_doubt)
@@ -896,7 +896,7 @@ class Simplex(Engine):
         self._certificates_wanted = (from_view, min(to_view, from_view + _ASKED_VIEWS - 1))
 
     def _ask_for_what_is_missing(self) -> None:
-        """[D] Once in a view at once, and again with each resend."""
+        """[D] Request missing certificates: immediately once in a view, and again with each resend."""
         wanted, self._certificates_wanted = self._certificates_wanted, None
         if wanted is not None:
             asked = self._certificates_asked
@@ -914,15 +914,15 @@ class Simplex(Engine):
                 self._out.append(WantBlock(name, tuple(key for key in keys if key != self._own_key)))
 
     def _is_newest(self, certificate: Certificate) -> bool:
-        """Whether this node would send the same. Who has it is not behind: to help it would make it help in turn.
+        """Return whether this node would send the same certificate. Its sender is not behind, and gets no reply.
 
-        Over links that take longer than the pause between two helps, that would never end.
+        Otherwise two nodes would answer each other forever over a link that is slower than the rate limit.
         """
         said = certificate.kind, certificate.view, certificate.block
         return any((own.kind, own.view, own.block) == said for own in self.newest_certificates())
 
     def _help(self, sender: bytes, *first: Certificate) -> None:
-        """[D] A peer speaks of a view that is over: what leads out of it is sent, at a bounded rate.
+        """[D] Send the newest certificates, at a bounded rate, to a peer whose message is for a past view.
 
         Not while this node itself has just moved: the peer's message then crossed our own certificate on the way.
         """
@@ -938,7 +938,7 @@ class Simplex(Engine):
         self._out.extend(Send(sender, certificate) for certificate in (*first, *newest))
 
     def _resend(self) -> None:
-        """[D] Own votes that nobody has acknowledged by a certificate, and the newest certificates.
+        """[D] Resend this node's votes that no certificate covers yet, and the newest certificates.
 
         With the vote for a proposal goes the proposal, whoever made it: a leader that showed it to few, on purpose or
         not, neither stops the others nor leaves those few waiting for them. After collected votes the first resend
@@ -968,7 +968,7 @@ class Simplex(Engine):
             self._out.extend(Broadcast(certificate) for certificate in self.newest_certificates())
 
     def _hear(self, sender: bytes) -> None:
-        """[D] A validator that says anything is not dead: its views get the normal timeout again."""
+        """[D] Mark a validator as alive on any message, so that its views get the normal timeout again."""
         signer = self._validators.signer_of(sender)
         if signer is not None:
             self._pace.silent.discard(signer)
@@ -1061,7 +1061,7 @@ class Simplex(Engine):
         self._records.extend(self._tree.record_of(block))
 
     def _sign(self, held: Round, kind: VoteKind, view: int, block: bytes) -> Vote | None:
-        """An own vote, on its way to the disk and counted. The three promises of this file are kept here.
+        """Sign, persist and count a vote of this node. This enforces the three safety rules of Simplex.
 
         None if an external signer fails. The engine then observes until ``release_votes``.
         """

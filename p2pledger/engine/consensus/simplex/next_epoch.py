@@ -31,7 +31,7 @@ class EarlyMessages:
         return sum(len(held) for held in self._held.values())
 
     def keep(self, event: Early) -> bool:
-        """False if there is no room for another sender, or something newer of the sort is here."""
+        """Buffer a message. Return False if there is no room for its sender, or a newer one of its kind is held."""
         held = self._held.get(event.sender)
         if held is None:
             if len(self._held) >= self._senders:
@@ -45,7 +45,7 @@ class EarlyMessages:
         return True
 
     def take(self) -> list[Input]:
-        """All of them, certificates and proposals first; nothing stays."""
+        """Remove and return all messages, certificates and proposals first."""
         found = [(sort, event) for held in self._held.values() for sort, event in held.items()]
         self._held = {}
         return [event for _, event in sorted(found, key=lambda entry: (entry[0], _sort_of(entry[1])[1]))]

@@ -1,4 +1,4 @@
-"""What an engine starts from."""
+"""The initial state of a Simplex engine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _VOTE_KINDS = (1, 2, 3)
 
 @dataclass(frozen=True, slots=True)
 class Recovered:
-    """What an engine starts from: the last final block, and what the disk remembers beyond it.
+    """The engine's initial state: the last final block, and the records stored after it.
 
     ``votes`` are this validator's own. They must be complete for all views above the final block's, of this epoch and
     of later ones: a validator that may have lost some must start with ``may_vote=False``.
@@ -30,12 +30,12 @@ class Recovered:
 
     @classmethod
     def at_genesis(cls, genesis: Block) -> Recovered:
-        """A network's first start."""
+        """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
 
     @classmethod
     def of(cls, final: BlockRef, records: Iterable[Record]) -> Recovered:
-        """From the records of earlier ``Persist`` effects, in any order; records of other kinds are passed over."""
+        """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
         votes: list[Vote] = []
         certificates: list[Certificate] = []
         blocks: list[Block] = []
@@ -49,7 +49,7 @@ class Recovered:
         return cls(final, tuple(votes), tuple(certificates), tuple(blocks))
 
     def after(self, final: BlockRef, epoch: int) -> Recovered:
-        """What of it concerns epochs from ``epoch`` on: for the engine that starts from ``final``."""
+        """Return the part for ``epoch`` and later epochs, for the engine that starts from ``final``."""
         return Recovered(
             final,
             tuple(vote for vote in self.votes if vote.epoch >= epoch),

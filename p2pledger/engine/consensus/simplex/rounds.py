@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 __all__ = ["Round", "Rounds"]
 
 Views = tuple[int, int]
-"""The first and the last of some views."""
+"""A range of views: its first and its last."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class Round:
     certificates: dict[VoteKind, Certificate] = field(default_factory=dict)
     """The notarisation and the nullification, if held."""
     proposal: Proposal | None = None
-    """The leader's first one, with a good signature and the right constants in its header."""
+    """The leader's first proposal with a valid signature and valid header constants."""
     check_asked: bool = False
     verdict: bool | None = None
     """Whether the proposal may be voted for; None while unknown."""
@@ -74,12 +74,12 @@ class Rounds:
         return None if held is None else held.certificates.get(kind)
 
     def certificates(self, view: int) -> list[Certificate]:
-        """Both that a view may have, in the order of their kinds."""
+        """Return the view's notarisation and nullification, as far as they are held, in that order."""
         held = self._rounds.get(view)
         return [] if held is None else [held.certificates[kind] for kind in sorted(held.certificates)]
 
     def own_votes(self, kind: VoteKind) -> list[Vote]:
-        """By view."""
+        """Return this node's votes, ordered by view."""
         return [self._rounds[view].own[kind] for view in sorted(self._rounds) if kind in self._rounds[view].own]
 
     @property

@@ -38,14 +38,14 @@ class Pace:
         self.timeout_ms = self._doubled_ms()
         """[P2] The paper's 3 Delta; [D] doubled for each view nullified in a row, up to the cap."""
         self.interval_ms = max(1, base_ms // 2)
-        """Between two helps for one peer, and before the first resend."""
+        """The minimum time between two catch-up replies to one peer, and before the first resend."""
         self.share_ms = max(1, base_ms // 20)
         """Before a certificate is passed on that all others have probably made themselves."""
         self.silent: set[int] = set()
 
     @property
     def quick_timeout_ms(self) -> int:
-        """Where there is nothing to wait for."""
+        """The short timeout for a view whose leader is dead or whose proposal is invalid."""
         return min(self.timeout_ms, max(_QUICK_TIMEOUT_LEAST_MS, self.timeout_ms // 10))
 
     @property
@@ -54,7 +54,7 @@ class Pace:
         return self.timeout_ms // 4
 
     def resend_pause_ms(self, resends: int) -> int:
-        """Growing, up to a quarter of the cap."""
+        """Return the pause before a resend. It grows up to a quarter of the maximum timeout."""
         return min(self.interval_ms << min(resends, 32), max(self.interval_ms, self._cap_ms // 4))
 
     def view_ended(self, duration_ms: int) -> None:

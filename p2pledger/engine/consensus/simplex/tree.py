@@ -55,7 +55,7 @@ class Tree:
         return self._blocks.get(name)
 
     def record_of(self, block: Block) -> tuple[BlockRecord, ...]:
-        """The record that keeps it, unless it is on the disk already."""
+        """Return the record that stores the block, unless it is already on disk."""
         if block.id in self._stored:
             return ()
         self._stored.add(block.id)
@@ -96,7 +96,7 @@ class Tree:
         return tuple(reversed(path))
 
     def advance(self, final: BlockRef, proof: Certificate | None) -> None:
-        """What lies at or below the final block and is not the final block itself is of no use any more."""
+        """Advance the final block, and drop all other blocks of its view or earlier ones."""
         self.final, self.final_proof = final, proof
         self.linked = {name: ref for name, ref in self.linked.items() if ref.view > final.view}
         self.linked[final.id] = final

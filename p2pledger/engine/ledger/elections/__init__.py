@@ -1,4 +1,4 @@
-"""Who may write the next block, as far as the state decides it: one file for each engine, with its theory on top.
+"""The state that decides who may produce the next block, in one module for each engine.
 
 Every file has the same two writers and its own readers. ``found`` writes the engine's first rows into the genesis
 state; ``open_block`` keeps them, before the transactions of a block are executed. The readers are pure functions of a

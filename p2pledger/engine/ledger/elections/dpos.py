@@ -24,20 +24,20 @@ blocks
     seed' = H("p2pl.sd1" || seed || the secrets revealed in the round, in the order of their delegates' keys)
 
 and where a round has none the seed stays. As long as one honest delegate has not revealed, nobody can know the next
-order. Who reveals last may look at both orders and keep silent instead: one bit, and it costs him his block, his
-reward, and the next epoch: *withheld* counts the commitments that were not opened in a round with blocks, and one of
-them suspends.
+order. The last delegate to reveal may look at both orders and keep silent instead: one bit, and it costs the delegate
+its block, its reward, and the next epoch: *withheld* counts the commitments that were not opened in a round with
+blocks, and one of them suspends.
 
 **Absence.** Slots without a block, between a block and its parent, are counted as missed by those to whom they
-belonged. Who misses more than half of his slots in an epoch, or withholds a secret, may be suspended for the next: of
-n delegates at most (n - 1) div 3, but at least one, those who withheld and missed most first. If more were silent,
-then it was the network that failed, and a halt must not hand the ledger to candidates for whom hardly anybody votes.
-If there are no others to take their place, the suspended serve all the same: somebody must.
+belonged. A delegate that misses more than half of its slots in an epoch, or withholds a secret, may be suspended for
+the next: of n delegates at most (n - 1) div 3, but at least one, those who withheld and missed most first. If more were
+silent, then it was the network that failed, and a halt must not hand the ledger to candidates for whom hardly anybody
+votes. If there are no others to take their place, the suspended serve all the same: somebody must.
 
 ENGINE rows:
 
     1  [1, slot, seed (32)]                                       of the newest block, and the seed of its round
-    2  [1, epoch, [[key, made, missed, withheld], ...]]           who serves, by key, and what he did in this epoch
+    2  [1, epoch, [[key, made, missed, withheld], ...]]           who serves, by key, and its record in this epoch
     3  [1, [[round, key, commitment (32)], ...]]                  not opened yet, by round and key
     4  [1, [[key, secret (32)], ...]]                             revealed in the round of the newest block, by key
     5  [1, epoch, [[key, made, missed, withheld], ...]]           row 2 as it was at the end of the last epoch
@@ -89,7 +89,7 @@ class Delegate:
 
 
 def replaceable(count: int) -> int:
-    """How many of so many delegates one epoch may take away, or bring in: whom a quorum can spare, but at least one."""
+    """Return how many delegates may be replaced in one epoch: as many as a quorum can spare, but at least one."""
     return max(1, (count - 1) // 3)
 
 
@@ -115,7 +115,7 @@ def shuffled(keys: Sequence[bytes], seed: bytes, round_number: int) -> tuple[byt
 
 
 def _words(start: bytes) -> Iterator[int]:
-    """Numbers of 64 bits without end: four from each hash."""
+    """Yield an endless stream of 64-bit numbers, four from each hash."""
     counter = 0
     while True:
         block = hashlib.sha256(start + counter.to_bytes(8, "big")).digest()
@@ -126,10 +126,10 @@ def _words(start: bytes) -> Iterator[int]:
 
 @dataclass(frozen=True)
 class Schedule:
-    """Whose turn it is above a state. It goes on reading the state when it is asked about a later epoch."""
+    """The producer schedule after a state. It reads that state again when asked about a later epoch."""
 
     slot: int
-    """Of the newest block."""
+    """The slot of the newest block."""
     seed: bytes
     epoch: int
     delegates: tuple[Delegate, ...]
@@ -154,7 +154,7 @@ class Schedule:
 
     @property
     def round(self) -> int:
-        """Of the newest block."""
+        """The round of the newest block."""
         return self.slot // self.parameters.delegates
 
     @property
@@ -175,12 +175,12 @@ class Schedule:
         return tuple(self._elected)
 
     def ended(self) -> tuple[Delegate, ...]:
-        """The records of this epoch, if the next block is in a later one: the rest of its slots are missed."""
+        """Return this epoch's records if the next block is in a later epoch: the remaining slots count as missed."""
         end = (self.epoch + 1) * self.parameters.epoch_rounds * self.parameters.delegates
         return self._with_silence(end, is_over=True)
 
     def before_block(self, slot: int) -> tuple[Delegate, ...]:
-        """The records of this epoch, if the next block is in it, in this slot."""
+        """Return this epoch's records as they would be before a block in this slot."""
         return self._with_silence(slot, is_over=slot // self.parameters.delegates > self.round)
 
     def _with_silence(self, end: int, *, is_over: bool) -> tuple[Delegate, ...]:

@@ -1,7 +1,7 @@
-"""Proof of authority: the validators of the genesis take turns; whoever contradicted himself is left out.
+"""Proof of authority: the validators of the genesis take turns; those that equivocated are excluded.
 
 There is nothing to keep in the state. The exclusion counts from the first block above the one that holds the report.
-Those who are left are never none: were all of them on record, the network would have nobody to go on, so all stay.
+If all validators are reported, none is excluded, since the network would otherwise halt.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ __all__ = ["authorities"]
 
 
 def authorities(state: Readable) -> Validators:
-    """Those who may build above this state, in turn."""
+    """Return the authorities that may build on this state, in rotation order."""
     seated = validators_in_force(state, 0)
     left = tuple(seat for seat in seated.members if not is_reported(state, seat.key))
     return Validators(0, left) if left else seated

@@ -2,7 +2,7 @@
 
 S. King, S. Nadal, "PPCoin: Peer-to-Peer Crypto-Currency with Proof-of-Stake", 2012. Each stake is a row with an amount
 and the height since which it waits. Its *coin-age* at height h is the amount times the heights that it has waited, of
-which at most ``coin_age_cap`` count, so that hoarding ends to pay. In every slot each stake has one draw:
+which at most ``coin_age_cap`` count, which limits the gain from hoarding. In every slot each stake has one draw:
 
     kernel = H("p2pl.kn1" || modifier || stake id || slot)        wins if kernel <= base_target * coin-age, as integers
 
@@ -11,7 +11,7 @@ One draw a slot, and nothing in it that the producer chooses: the modifier was f
     modifier_h = H("p2pl.md1" || modifier_(h-1) || kernel_h)       the block at height h draws with modifier_(h - depth)
 
 (modifier_0 where h - depth is negative). Whoever wins may only build or not build, which moves later modifiers by at
-most one bit for each block that he forgoes. The block that is built consumes the coin-age: ``since_height`` becomes its
+most one bit for each block that it forgoes. The block that is built consumes the coin-age: ``since_height`` becomes its
 height. A transaction that touches a security, a lock or a pledge never touches a stake, so trading costs no age.
 
 Amounts have 64 bits and the cap 63, so coin-age has at most 127; the product with the target is cut at 2^256 - 1.
@@ -77,7 +77,7 @@ def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
 
 
 def coin_age(stake: Stake, height: int, cap: int) -> int:
-    """What the stake's wait is worth in the block at ``height``: at most 127 bits."""
+    """Return the stake's coin-age in the block at ``height``: at most 127 bits."""
     return stake.amount * min(max(0, height - stake.since_height), cap)
 
 

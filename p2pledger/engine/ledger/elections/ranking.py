@@ -21,7 +21,7 @@ KEY_PAGE: Final = 1_024
 
 @dataclass(frozen=True, slots=True)
 class Ranked(PartRow):
-    """Under 2^64 - 1 less a candidate's stake, and its key."""
+    """A ranking row. Its key is 2^64 - 1 minus the candidate's stake, followed by the candidate's key."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 145

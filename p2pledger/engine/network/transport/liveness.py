@@ -1,4 +1,4 @@
-"""How a node notices that the machine at the other end is gone, and leaves one alone that only does not read.
+"""Detects a dead peer machine, without disconnecting a live peer that has only stopped reading.
 
 The kernel asks a silent connection whether somebody is there (keep-alive), but not while something it has sent is
 unanswered: then it repeats that for a quarter of an hour. Its limit for this, TCP_USER_TIMEOUT, also ends a connection
@@ -22,7 +22,7 @@ LOOK_EVERY_S: Final = 5.0
 SILENCE_MS: Final = 25_000
 """Shortest silence after which a machine counts as gone."""
 _LONGEST_INTERVAL_MS: Final = 120_000
-"""The kernel's own (TCP_RTO_MAX)."""
+"""The kernel's longest retransmission interval (TCP_RTO_MAX)."""
 _TCP_INFO: Final = struct.Struct("=8B13I")
 """The beginning of struct tcp_info in linux/tcp.h, up to ``tcpi_last_ack_recv``."""
 
@@ -36,7 +36,7 @@ def keep_alive(sock: socket.socket) -> None:
 
 
 def silent_ms(sock: socket.socket) -> int:
-    """For how long a machine that is gone has answered nothing; 0 if somebody is there, or nobody knows."""
+    """Return how long a dead peer machine has been silent; 0 if it is alive, or its state is unknown."""
     option = getattr(socket, "TCP_INFO", None)
     if option is None:
         return 0
@@ -52,7 +52,7 @@ def silent_ms(sock: socket.socket) -> int:
 
 
 def is_gone(unanswered: int, probes: int, backoff: int, rto_ms: int, last_heard_ms: int) -> bool:
-    """From what the kernel tells: segments and questions for room without an answer, its pause, when it last heard."""
+    """Return whether the peer is dead, from the kernel's unanswered segments and probes, interval and silence."""
     if not (unanswered or probes) or last_heard_ms < SILENCE_MS:
         return False
     # The pause between repeated segments is told as it has grown; that between questions for room is not.

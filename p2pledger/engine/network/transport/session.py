@@ -60,7 +60,7 @@ _HUNG_UP: Final = "the other end closed the session"
 
 @dataclass(slots=True)
 class Counters:
-    """What went over sessions, in bytes of frames (TLS adds about 1 %)."""
+    """Traffic counters of sessions, in bytes of frames (TLS adds about 1 %)."""
 
     bytes_in: int = 0
     bytes_out: int = 0
@@ -106,7 +106,7 @@ class Session:
         self._queue_limit_bytes = queue_limit_bytes
         self._bulk_limit_bytes = queue_limit_bytes * 3 // 4
         self._asleep = trio.lowlevel.ParkingLot()
-        """The writer, while it has nothing to do."""
+        """Where the writer task waits while it is idle."""
         self._writes: tuple[int, int] | None = None
         """Frames and bytes of the write that has begun and that the socket has not taken as a whole."""
         self._sent: trio.Event | None = None
@@ -118,11 +118,11 @@ class Session:
         self._under_way: deque[tuple[int, bytes | memoryview, int]] = deque()
         """On the modelled link: (when it arrives, bytes, frames that end in them), in order."""
         self._departed_us = 0
-        """When what was last put on the link has left: then it is the next one's turn."""
+        """When the last bytes put on the link have departed, and the next may start."""
         self.has_work: Callable[[Session], None] = Session._wake
-        """Told when the first frame comes into an empty queue; it sees to it that ``write_at_once`` is called soon."""
+        """Called when a frame enters an empty queue. It must arrange for ``write_at_once`` to be called soon."""
         self.clock_us: Callable[[], int] | None = None
-        """Where the times of arrivals come from, for whoever traces."""
+        """The clock for arrival times, when tracing."""
         self.begun_us: list[int] = []
         """When the first bytes of each payload came that is now being delivered; empty without a clock."""
         self._first_us = 0
@@ -188,7 +188,7 @@ class Session:
             self._is_shorter()
 
     async def wait_queued_below(self, limit_bytes: int) -> None:
-        """For senders who would rather wait than lose the session. Returns also when the session is ending."""
+        """Wait until the queue is below a size, or the session is ending. It lets a sender avoid an overflow."""
         while self._queued_bytes >= limit_bytes and self.ending is None:
             if self._sent is None:
                 self._sent = trio.Event()
@@ -317,7 +317,7 @@ class Session:
         self._asleep.unpark_all()
 
     def write_at_once(self) -> None:
-        """What is queued, up to one write, as far as the socket takes it now; the writer's task does all else."""
+        """Do one write of queued frames, as far as the socket takes them now. The writer task sends the rest."""
         if self._link is None and not self._under_way and self._writes is None and self._queue:
             try:
                 self._write_queued()
@@ -328,7 +328,7 @@ class Session:
             self._wake()
 
     async def _write_freely(self) -> None:
-        """Until the session has ended or is shaped."""
+        """Write frames without delay until the session ends or becomes shaped."""
         while self._link is None:
             if self._writes is not None:
                 await self._finish_write()
@@ -352,7 +352,7 @@ class Session:
         return self._begin_write(frames, len(frames), size_bytes)
 
     async def _write_as_it_arrives(self) -> None:
-        """Until the session has ended, or is shaped no more and what was under way has arrived.
+        """Write frames at their modelled arrival times, until the session ends, or is unshaped and has none in flight.
 
         Two things fall due: the front of what is under way arrives, or the link is free and it is the queue's turn.
         """
@@ -388,7 +388,7 @@ class Session:
                     await self._asleep.park()
 
     def _take_turn(self) -> tuple[bytes | memoryview, int]:
-        """Frames from the front of the queue up to the size of a turn, or so much of a large one; how many end."""
+        """Return up to one turn's bytes from the queue, splitting a large frame, and how many frames they end."""
         queue = self._queue
         part = queue.popleft()
         if len(part) > TURN_BYTES:
@@ -440,6 +440,6 @@ def _now_us() -> int:
 
 
 def reason_of(error: BaseException) -> str:
-    """Why a connection broke, in the words of whoever noticed it."""
+    """Return the underlying error's description of why a connection broke."""
     cause = error.__cause__ or error
     return str(cause) or type(cause).__name__

@@ -50,10 +50,10 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 __all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "LinkOf", "Sessions"]
 
 LinkOf = Callable[[Identity], Link | None]
-"""The link to whoever is at the other end, or None where nothing is shaped."""
+"""Returns the modelled link to a peer, or None if it is not shaped."""
 
 _COURTESY_S: Final = 1.0
-"""How long the one with the greater key waits for the other's call."""
+"""How long the node with the greater key waits for the other node to dial."""
 _FIRST_RETRY_S: Final = 0.1
 """Pause after the first call that failed; each one is twice as long as the one before."""
 _LAST_RETRY_S: Final = 3.0
@@ -67,7 +67,7 @@ _TURN_WITHIN_S: Final = 10.0
 MAX_SESSIONS: Final = 1_024
 """Most open sessions."""
 _KEPT_FOR_DIALLED: Final = 64
-"""Sessions, of these, that only calls of this node may take."""
+"""The number of sessions that are reserved for outbound connections."""
 
 
 @dataclass(slots=True)
@@ -163,7 +163,7 @@ class Sessions:
         return int(listeners[0].socket.getsockname()[1])
 
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
-        """Where the other nodes are, by node key. Replaces what was told before; unchanged ones are left in peace."""
+        """Replace the peers' addresses, by node key. Unchanged peers are not affected."""
         own_key = self._local.keypair.public_key
         for key in {*addresses, *self._called}:
             if key == own_key:
@@ -179,7 +179,7 @@ class Sessions:
                 called.changed = trio.Event()
 
     def shun(self, keys: Iterable[bytes]) -> None:
-        """Refuse these node keys, and end the sessions with them, until other ones are named: a cut cable, by command.
+        """Replace the set of refused node keys, and end their sessions. This simulates a partition.
 
         Nodes that are no longer shunned are called at once.
         """
@@ -193,7 +193,7 @@ class Sessions:
                 called.changed = trio.Event()
 
     def shape(self, link_of: LinkOf | None) -> None:
-        """From now on all sessions, open and new, go over links as they are told; None: over none."""
+        """Apply these modelled links to all open and new sessions. None disables shaping."""
         self._link_of = link_of
         for session in self._sessions.values():
             self._shape(session)
@@ -265,7 +265,7 @@ class Sessions:
         self._with_work.append(session)
 
     async def _write(self) -> None:
-        """For all sessions in whose queues a turn has put something: see above."""
+        """Flush all sessions that have newly queued frames (see the module's docstring)."""
         while True:
             for session in self._with_work:
                 session.write_at_once()

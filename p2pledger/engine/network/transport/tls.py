@@ -43,7 +43,7 @@ GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyReso
 """What the methods raise when the connection broke (the cause says how), or was closed here."""
 _READ_BYTES: Final = 65_536
 _WRITE_BYTES: Final = 131_072
-"""Enciphered and sent at once: more would leave the processor's caches in between, or wait as ciphertext."""
+"""The bytes encrypted and sent at once. More would overflow the processor's caches, or wait as ciphertext."""
 _RECORD_BYTES: Final = 16_384
 """Most that one record carries (RFC 8446, section 5.1): OpenSSL hands out one record at a time."""
 KEY_LIMIT_BYTES: Final = 2**38
@@ -83,16 +83,16 @@ class TlsStream:
         self._rest: memoryview | None = None
         """Ciphertext that the socket has not taken yet. It goes before what is in the buffer, and that before plain."""
         self._fault: ssl.SSLError | None = None
-        """What is wrong with the records after those that were handed out."""
+        """The error of the next record, to be raised after the earlier records have been returned."""
         self._has_ended = False
         self._answers_bytes = 0
-        """What reading has produced since the socket last took everything."""
+        """The bytes of TLS replies that reads have queued since the socket was last drained."""
         self.enciphered_bytes = 0
         """What the key of this direction has carried, as ``KEY_LIMIT_BYTES`` counts."""
 
     @property
     def socket(self) -> socket.socket:
-        """For its options and addresses."""
+        """The underlying socket, for its options and addresses."""
         return self._socket
 
     @property
@@ -128,14 +128,14 @@ class TlsStream:
     # --- writing ----------------------------------------------------------------------------------------------------
 
     def write(self, data: bytes) -> bool:
-        """Take all of it, and give the socket what that takes now. False if some is left: then ``flush``."""
+        """Buffer the data, and send as much as the socket takes now. If it returns False, call ``flush``."""
         if self._plain:  # Somebody gave up waiting for it; it still goes first.
             data = bytes(self._plain) + data
         self._plain = memoryview(data)
         return self._push()
 
     async def flush(self) -> None:
-        """Until the socket has taken everything."""
+        """Wait until the socket has taken all buffered data."""
         while True:
             self._check_is_open()
             await trio.lowlevel.wait_writable(self._socket)
@@ -224,7 +224,7 @@ class TlsStream:
                 raise self._translated(error) from error
 
     def _decipher(self) -> bytes:
-        """The records that are whole. What is wrong with one is kept until those before it are handed out."""
+        """Decrypt the complete records. An error is deferred until the records before it have been returned."""
         incoming, outgoing = self._incoming, self._outgoing
         before_bytes = outgoing.pending
         parts = []
@@ -245,7 +245,7 @@ class TlsStream:
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def _answer(self, size_bytes: int) -> None:
-        """Send what reading has produced, as far as that goes now."""
+        """Send the TLS replies that reading has produced, without blocking."""
         self._answers_bytes += size_bytes
         try:
             if not self._push() and self._answers_bytes > _ANSWERS_LIMIT_BYTES:
@@ -279,7 +279,7 @@ class TlsStream:
             self.close()
 
     def close(self) -> None:
-        """At once. Whoever waits for this stream gets ClosedResourceError. Nothing happens if it is closed."""
+        """Close at once, if still open. Waiting tasks get ClosedResourceError."""
         if self._socket.fileno() >= 0:
             trio.lowlevel.notify_closing(self._socket)
             self._socket.close()
