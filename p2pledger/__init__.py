@@ -1,7 +1,7 @@
 """A peer-to-peer ledger for securities markets.
 
-The public names are handed out lazily: importing the package loads none of its layers, so that the command
-line answers at once and a program pays only for what it touches. See docs/internals/decisions.md.
+The public names are imported lazily: importing the package loads none of its layers, so that the command
+line answers at once and an application loads only the modules that it uses. See docs/internals/decisions.md.
 """
 
 from importlib import import_module

@@ -1,4 +1,4 @@
-"""Lets `python -m p2pledger` do what the command `p2pledger` does."""
+"""Makes `python -m p2pledger` equivalent to the command `p2pledger`."""
 
 if __name__ == "__main__":
     try:

@@ -1,4 +1,4 @@
-"""Released names whose present forms take the catalogue. ``_moved.py`` serves them at their old paths."""
+"""Keeps the released signatures of names that now take the catalogue. ``_moved.py`` serves their old paths."""
 
 from functools import partial
 from types import MappingProxyType

@@ -68,17 +68,17 @@ _Opened = TypeVar("_Opened", bound=sync.Blocking[Any])
 
 
 class _Awaited(Generic[_Inner]):
-    """A Trio object for ``async with``, or until ``aclose``. One that is part of another is closed with that."""
+    """Wraps a Trio object for asyncio, until ``async with`` ends, ``aclose`` is called or its parent is closed."""
 
     blocking: sync.Blocking[_Inner]
-    """The same for threads."""
+    """The blocking wrapper of this object, for use from threads."""
 
     def __init__(self, blocking: sync.Blocking[_Inner]) -> None:
         self.blocking = blocking
 
     @property
     def inner(self) -> _Inner:
-        """The same for Trio."""
+        """The wrapped Trio object."""
         return self.blocking.inner
 
     async def __aenter__(self) -> Self:
@@ -99,7 +99,7 @@ class _Awaited(Generic[_Inner]):
 
 
 async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> _T:
-    """Any loop of asyncio may wait; in Trio nothing is begun that nobody could wait for."""
+    """Run a call in the portal's thread and await it. Outside asyncio, raise ``wrong_loop`` before it starts."""
     try:
         loop = asyncio.get_running_loop()
     except RuntimeError:
@@ -109,7 +109,7 @@ async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> 
 
 
 def _in_thread(work: Callable[[], _T]) -> Future[_T]:
-    """The work sees the caller's ``allow_stale``, and its thread ends with it."""
+    """Run ``work`` in a new thread that inherits the caller's context, including ``allow_stale``."""
     threads = ThreadPoolExecutor(1)
     future = threads.submit(copy_context().run, work)
     threads.shutdown(wait=False)
@@ -122,7 +122,7 @@ async def _finished(closing: Callable[[], None]) -> None:
 
 
 async def _opened(opening: Callable[[], _Opened]) -> _Opened:
-    """What a thread opens. If nobody waits for it any more, it is closed as soon as it is open."""
+    """Run ``opening`` in a thread and return its result. If the wait is cancelled, close the result once it is open."""
     future = _in_thread(opening)
     try:
         return await asyncio.wrap_future(future)
@@ -191,14 +191,14 @@ class Stream(sync.Buffered[_T]):
         return self._rest()
 
     async def aclose(self) -> None:
-        """Free the stream's connection, as its end does."""
+        """Release the stream's connection. That also happens when the stream ends."""
         await _finished(self._close)
 
 
 def _awaited_entry(
     opening: Callable[_P, _Opened], wrap: Callable[[_Opened], _T]
 ) -> Callable[_P, AbstractAsyncContextManager[_T]]:
-    """Opens and closes the same without holding up the loop."""
+    """Turn a blocking ``opening`` function into an async context manager that does not block the event loop."""
 
     @asynccontextmanager
     async def connect(*arguments: _P.args, **named: _P.kwargs) -> AsyncIterator[_T]:

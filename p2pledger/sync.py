@@ -86,9 +86,9 @@ class Blocking(Generic[_Inner]):
     """
 
     portal: BlockingPortal
-    """Calls whatever else ``inner`` can do: ``portal.call(function, ...)``."""
+    """Runs any other function in this object's Trio thread: ``portal.call(function, ...)``."""
     inner: _Inner
-    """The same, for Trio."""
+    """The wrapped Trio object."""
     _opened: ExitStack | None = None
 
     def _open(self, opening: AbstractAsyncContextManager[_Inner]) -> Self:
@@ -102,7 +102,7 @@ class Blocking(Generic[_Inner]):
 
     @classmethod
     def _part(cls, portal: BlockingPortal, inner: _Inner, close: Callable[[], object] | None = None) -> Self:
-        """Wrap an object in the thread of another. If it has to be closed, ``close`` does that there."""
+        """Wrap a Trio object that shares this one's thread. If it needs closing, ``close`` runs in that thread."""
         part = cls.__new__(cls)
         part.portal, part.inner = portal, inner
         if close is not None:
@@ -131,7 +131,7 @@ class Blocking(Generic[_Inner]):
 
 
 def as_task(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Callable[[], Awaitable[Any]]:
-    """Return the call of a function, asynchronous or not, for ``started``."""
+    """Wrap a call of a function, asynchronous or not, as the async callable that ``started`` takes."""
 
     async def call() -> Any:
         result = function(*arguments, **named)
@@ -236,7 +236,7 @@ class Buffered(Generic[_T]):
         return getattr(self.inner, "stale", None)
 
     async def _fill(self) -> bool:
-        """Return False at the end of the stream."""
+        """Wait until the buffer has an item. Return False at the end of the stream."""
         async with self._filling:
             if self._unread:
                 return True
@@ -267,14 +267,14 @@ class Stream(Buffered[_T]):
         return self._rest()
 
     def close(self) -> None:
-        """Free the stream's connection, as its end does."""
+        """Release the stream's connection. That also happens when the stream ends."""
         self._close()
 
 
 def _opens(
     opening: Callable[_P, AbstractAsyncContextManager[Any]], kind: Callable[[], type[_Wrapper]]
 ) -> Callable[_P, _Wrapper]:
-    """Return a function that opens the same at once, as an instance of ``kind()`` with its own thread."""
+    """Return a blocking version of ``opening``, which returns an open instance of ``kind()`` with its own thread."""
 
     def connect(*arguments: _P.args, **named: _P.kwargs) -> _Wrapper:
         return object.__new__(kind())._open(opening(*arguments, **named))
@@ -347,7 +347,7 @@ class Ledger(BlockingLedger, Blocking[api.Ledger]):
 
 
 connect = _opens(connecting.connect, lambda: Ledger)
-"""``p2pledger.connect`` for ``with``, with the same arguments; or without, until ``close``."""
+"""The blocking ``p2pledger.connect``, with the same arguments. Use it in ``with``, or call ``close``."""
 
 
 class LightClient(BlockingLightClient):
@@ -400,7 +400,7 @@ class Cluster(BlockingCluster, Blocking["local.Cluster"]):
     """``p2pledger.Cluster`` for ``with``, with the same arguments; any thread may use it."""
 
     _wanted: Callable[[], AbstractAsyncContextManager[Any]] | None = None
-    """None for one of ``LinkedClusters``, which starts it."""
+    """Creates the Trio cluster. None if this cluster belongs to a ``LinkedClusters``, which starts it."""
 
     if not TYPE_CHECKING:  # Type checkers see the precise signature in the base class.
 
@@ -462,14 +462,14 @@ class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
 def connect_linked(
     *directories: str | Path, member: str = "", on_unreachable: Callable[[str], object] | None = None
 ) -> LinkedLedgers:
-    """``p2pledger.connect_linked`` for ``with``, with the same arguments; or without, until ``close``."""
+    """The blocking ``p2pledger.connect_linked``, with the same arguments. Use it in ``with``, or call ``close``."""
     from p2pledger.services.relay import linked
 
     return LinkedLedgers()._open(linked.connect_linked(*directories, member=member, on_unreachable=on_unreachable))
 
 
 class LinkedClusters(Blocking["clusters.LinkedClusters"]):
-    """``p2pledger.linked_clusters`` for ``with``, with the same arguments; or without, until ``close``.
+    """The blocking ``p2pledger.linked_clusters``, with the same arguments. Use it in ``with``, or call ``close``.
 
     ``ledgers`` are the connections, and ``clusters`` has both networks by name.
     """
@@ -505,7 +505,7 @@ else:
 
 
 def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0) -> Node:
-    """``p2pledger.run_node`` for ``with``, with the same arguments; or without, until ``close``."""
+    """The blocking ``p2pledger.run_node``, with the same arguments. Use it in ``with``, or call ``close``."""
     from p2pledger.cluster import embedded, hosted_node
 
     return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)

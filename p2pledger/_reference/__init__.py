@@ -1,12 +1,12 @@
-"""The core in plain Python: the oracle of the tests, and the stand-in where nothing is compiled.
+"""The core in plain Python: the reference for tests, and the fallback if the compiled core is missing.
 
-What it holds: hashing of many messages, the Merkle trees of RFC 9162, the canonical scan of batches, the state tree
+It implements hashing of many messages, the Merkle trees of RFC 9162, the canonical scan of batches, the state tree
 with its proofs, the execution of plain transactions, Ed25519 under ZIP 215, and the proofs of confidential
 settlement. `_core.pyx` has the same names over C; `core.py` chooses. Everything here follows
 docs/reference/protocol/README.md, page by page, as straight as plain Python can say it, and takes no shortcut: where
 the two implementations disagree, this one is read first.
 
-What it never does: read a clock, roll a die, open a file, or keep a global that changes a result.
+It never reads a clock, draws a random number, opens a file, or keeps a global that changes a result.
 
 Its files are named after those of native/. `values.py` and `arguments.py` serve both implementations.
 """

@@ -6,7 +6,7 @@ from p2pledger._reference.values import GENERATORS, KEY_WIDTH_MAX, RANGE_BITS, U
 
 
 def as_bytes(value: object, name: str) -> bytes:
-    """The bytes of any buffer. Not bytes(value): that would take an int for a length."""
+    """Return the bytes of any buffer. ``bytes(value)`` would wrongly accept an int as a length."""
     if type(value) is bytes:
         return value
     try:
@@ -36,7 +36,7 @@ def as_uint64(value: object, name: str) -> int:
 
 
 def as_search(start: object, count: object, target: object) -> tuple[int, bytes]:
-    """The start of a search for work, and its target in 32 bytes."""
+    """Check the start of a proof-of-work search, and return it with its target in 32 bytes."""
     first = as_uint64(start, "start")
     if first + as_uint64(count, "count") > UINT64_MAX + 1:
         raise ValueError("start + count must be at most 2^64")
@@ -48,7 +48,7 @@ def as_search(start: object, count: object, target: object) -> tuple[int, bytes]
 
 
 def as_limit(value: object) -> int:
-    """How many items are wanted at most."""
+    """Check an argument that limits the number of items."""
     if not isinstance(value, int):
         raise TypeError(f"limit must be an int, not {type(value).__name__}")
     if value < 0:
@@ -57,7 +57,7 @@ def as_limit(value: object) -> int:
 
 
 def as_range(start: object, end: object, size: int) -> tuple[int, int]:
-    """The items from ``start`` to ``end``, which None puts behind the last."""
+    """Check a range from ``start`` to ``end``. An ``end`` of None means after the last item."""
     first, last = as_index(start, size + 1, "start"), size if end is None else as_index(end, size + 1, "end")
     if last < first:
         raise ValueError(f"end must be at least start, which is {first}, not {last}")

@@ -68,11 +68,11 @@ def _first(value: Any) -> Any:
 
 
 def _skip(data: bytes | memoryview) -> None:
-    """Walk to the end of a value without making anything; an error of msgpack's where it has no end.
+    """Skip a value without allocating it. Raises a msgpack error if it is truncated.
 
-    The unpacker makes room for a whole array when it sees its head, and nests a thousand of them: each may claim as
-    many items as ``data`` have bytes, and all their rooms stand at once. In a value that has an end each item has a
-    byte of its own. What is small cannot do harm, and does not pay for the walk.
+    The unpacker allocates a whole array on reading its header, and nests up to a thousand. Each may claim as many items
+    as ``data`` has bytes, so a truncated value could exhaust memory. In a complete value each item takes at least one
+    byte. Small inputs are harmless, and skip this check.
     """
     unpacker = msgpack.Unpacker(None, max_buffer_size=len(data), read_size=len(data))
     unpacker.feed(data)

@@ -18,5 +18,5 @@ def set_level(name: str) -> None:
 
 
 def compiler() -> str:
-    """What compiled the core: name and version; empty for the reference."""
+    """Return the name and version of the core's compiler; empty for the reference core."""
     return ""

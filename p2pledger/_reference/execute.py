@@ -46,7 +46,7 @@ PLAIN_WIDTHS = {
 
 
 class Undecided(Exception):
-    """This transaction is not for the bulk path."""
+    """The bulk path cannot execute this transaction, and leaves it to the Python rules."""
 
 
 class _Refused(Exception):
@@ -74,7 +74,7 @@ def _plain_head(value: bytes, fields: int) -> Reader:
 
 
 def _amounts(value: bytes, count: int) -> list[int]:
-    """The amounts behind the version of a holding or a lock."""
+    """Return the amounts that follow the version in a holding or a lock."""
     reader = Reader(value, 0, len(value))
     try:
         reader.versioned(1 + count)
@@ -105,11 +105,11 @@ class _Overlay:
         return row
 
     def holding(self, asset: bytes, account: bytes) -> list[int]:
-        """[free, locked], to be changed in place."""
+        """Return a holding as a mutable [free, locked]."""
         return self._row(TABLE_HOLDINGS, asset + account, 2)
 
     def lock(self, asset: bytes, account: bytes, controller: bytes) -> list[int]:
-        """[amount], to be changed in place."""
+        """Return a lock as a mutable [amount]."""
         return self._row(TABLE_LOCKS, asset + account + controller, 1)
 
     def write(self) -> None:
@@ -122,7 +122,7 @@ class _Overlay:
 
 
 def _check_authority(tables: Tables, account: bytes, signers: list[bytes], operation: int) -> None:
-    """Rule 4 for one account."""
+    """Check that the signers satisfy one account's policy (rule 4)."""
     value = tables.get(TABLE_ACCOUNTS, account)
     if value is None:
         raise _Refused(REASON_UNKNOWN_ACCOUNT, operation)

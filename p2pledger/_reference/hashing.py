@@ -1,4 +1,4 @@
-"""Hashing of many messages, and the search for work (native/crypto/sha256.c, sha512.c, pow.c)."""
+"""Hashing of many messages, and the proof-of-work search (native/crypto/sha256.c, sha512.c, pow.c)."""
 
 import hashlib
 from collections.abc import Sequence

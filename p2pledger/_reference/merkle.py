@@ -28,7 +28,7 @@ def merkle_range(hashes: list[bytes], start: int, end: int) -> bytes:
 
 
 def merkle_root(leaves: Sequence[Buffer]) -> bytes:
-    """The root of RFC 9162, section 2.1.1, over the leaves' data; of no leaves SHA-256 of nothing."""
+    """Return the root over the leaves' data (RFC 9162, section 2.1.1). Without leaves it is the hash of no bytes."""
     hashes = [leaf_hash(as_bytes(leaf, "leaves")) for leaf in leaves]
     return merkle_range(hashes, 0, len(hashes))
 
@@ -64,7 +64,7 @@ def merkle_verify(root: Buffer, leaf: Buffer, index: int, size: int, proof: Sequ
 
 
 def merkle_verify_hash(root: Buffer, leaf_hash: Buffer, index: int, size: int, proof: Sequence[Buffer]) -> bool:
-    """The same for a leaf of which only the hash, SHA-256(0x00 || data), is known."""
+    """Like ``merkle_verify``, given only the leaf's hash, SHA-256(0x00 || data)."""
     wanted, running = as_bytes(root, "root"), as_bytes(leaf_hash, "leaf_hash")
     path = [as_bytes(sibling, "proof") for sibling in proof]
     for number, name in ((index, "index"), (size, "size")):

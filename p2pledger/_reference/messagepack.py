@@ -57,7 +57,7 @@ class Reader:
         return MalformedBytes("not_canonical" if _forbidden(head) else "wrong_type", self.position)
 
     def _number(self, width: int, least: int) -> int:
-        """The big-endian number behind the head, which a shorter form must not have been able to carry."""
+        """Read the big-endian number after a type byte. Refuse it if a shorter form could hold it."""
         start = self.position
         if self.end - start < 1 + width:
             raise MalformedBytes("truncated", start)
@@ -147,7 +147,7 @@ class Reader:
             raise MalformedBytes("bad_form", start)
 
     def versioned(self, count: int) -> None:
-        """The head of an object: its version is judged before the number of its fields."""
+        """Read the start of an object, checking its version before its number of fields."""
         start = self.position
         fields = self.array()
         if fields == 0:

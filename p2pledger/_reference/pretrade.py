@@ -1,5 +1,7 @@
-"""Pre-trade checks in columns (docs/market/credit-limits.md; native/market/pretrade.c): how much an account can give at
-a venue."""
+"""Pre-trade checks in columns (docs/market/credit-limits.md; native/market/pretrade.c).
+
+They compute how much an account can deliver at a venue.
+"""
 
 from p2pledger._reference.execute import TABLE_ACCOUNTS, TABLE_ASSETS, TABLE_HOLDINGS
 from p2pledger._reference.messagepack import Reader
@@ -17,7 +19,7 @@ _NOBODY = bytes(32)
 def check_trades(
     tables: Tables, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes
 ) -> tuple[bytes, bytes]:
-    """As `Version.check_trades`, of columns that fit each other."""
+    """Implement `Version.check_trades` for columns of matching lengths."""
     verdicts, available = bytearray(), bytearray()
     for i in range(len(accounts) // 32):
         try:
@@ -43,7 +45,7 @@ def _amount(row: Reader | None) -> int:
 
 
 def _under_limit(tables: Tables, key: bytes) -> int | None:
-    """What is available under a limit; None unless it is active."""
+    """Return the amount available under a limit; None unless it is active."""
     row = _row(tables, _CREDIT, key, 7)
     if row is None:
         return None
@@ -52,7 +54,7 @@ def _under_limit(tables: Tables, key: bytes) -> int | None:
 
 
 def _position(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> tuple[bool, int] | None:
-    """(whether it is capped, what is available) of a position; None unless it is open."""
+    """Return whether a committed position is capped, and its available amount; None unless it is open."""
     row = _row(tables, _CREDIT, _POSITION_ROW + account + asset + venue, 8)
     if row is None:
         return None
@@ -70,7 +72,7 @@ def _is_on(tables: Tables, venue: bytes, asset: bytes) -> bool:
 
 
 def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> tuple[int, int]:
-    """(the verdict on an amount above what is available, what is available)."""
+    """Return the verdict for an amount that is too large, and the available amount."""
     account_row, asset_row = _row(tables, TABLE_ACCOUNTS, account, 3), _row(tables, TABLE_ASSETS, asset, 8)
     if account_row is None or asset_row is None:
         return _UNKNOWN, 0

@@ -34,7 +34,7 @@ _MULTIPLIER: Final = 0x9E3779B97F4A7C15
 
 
 def pack_record(key: bytes, height: int, value: bytes | None) -> bytes:
-    """Both cores use this one."""
+    """Encode one record. Both cores use this function."""
     if value is None:
         return _HEAD.pack(len(key), 0) + key + height.to_bytes(8, "big")
     return b"".join((_HEAD.pack(len(key), len(value) + 1), key, height.to_bytes(8, "big"), value))
@@ -258,7 +258,7 @@ def block_events(
     own: Sequence[bytes],
     searched: Sequence[tuple[int, bytes, bytes]],
 ) -> tuple[bytes, bytes, bytes, list[tuple[int, int, Any]], bytes] | None:
-    """Make the events of a block's everyday business. None: the block is left to the caller. This one always leaves it.
+    """Build the events of a block's common operations, or return None to leave that to the caller, as this core does.
 
     ``plain`` has batches with their receipt codes; ``moved`` and ``written`` have what ``Branch.dealings_moved`` and
     ``dealings_written`` return. Each is led by the number of transactions before it, or by -1 for scheduled tasks.

@@ -93,7 +93,7 @@ def split(data: bytes, size: int = 32) -> list[bytes]:
 
 
 def read_scalars(data: bytes) -> list[int]:
-    """Raises ValueError if one is not reduced."""
+    """Decode concatenated scalars. Raises ValueError if one is not reduced."""
     scalars = [int.from_bytes(item, "little") for item in split(data)]
     if any(scalar >= GROUP_ORDER for scalar in scalars):
         raise ValueError(NOT_A_SCALAR)
@@ -101,7 +101,7 @@ def read_scalars(data: bytes) -> list[int]:
 
 
 def read_points(data: bytes) -> list[Point]:
-    """Raises ValueError if one is invalid."""
+    """Decode concatenated points. Raises ValueError if one is invalid."""
     points = [point for item in split(data) if (point := decode(item)) is not None]
     if 32 * len(points) != len(data):
         raise ValueError(NOT_A_POINT)

@@ -26,9 +26,9 @@ Each with the most operations of a simple transaction."""
 ALONE = frozenset({56, 58})
 """Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
-"""Allocate, instruct, affirm, settle, and enter and cancel a trading order: it does any transaction of only these."""
+"""The operations of which the compiled core executes any mix: allocate, instruct, affirm, settle, enter, cancel."""
 DEALINGS = ALONE | TOGETHER
-"""The state decides what these move, and not the operation alone."""
+"""The operations whose movements depend on the state, and not only on their fields."""
 PLACE_OFFER = 57
 TAKE_OFFER = 58
 CROSS = 74
@@ -37,7 +37,7 @@ BULK = PLAIN | ALONE | {34, 50, 52, PLACE_OFFER, CROSS}
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """Where one transaction stands in the scanned bytes, and what execution needs of it."""
+    """A transaction's position in the scanned bytes, and the fields that execution needs."""
 
     start: int
     end: int
@@ -63,7 +63,7 @@ class Row:
 def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int]]:
     """(code, account, receiver, controller, offer or register, asset, amount) of each operation of a row of `bulk`.
 
-    Of one that moves nothing there is the code alone.
+    An operation that moves nothing has only its code.
     """
     reader = Reader(data, row.operations_at, row.end)
     operations: list[tuple[int, bytes, bytes, bytes, int]] = []
@@ -100,7 +100,7 @@ def _sides(code: int, account: bytes, other: bytes, asset: bytes) -> list[tuple[
 
 
 def _all_lots(reader: Reader) -> int:
-    """What all lots of an offer give, of which the asset was read; 0 where that, or what they take, cannot be."""
+    """Read the rest of an offer, and return the total of its lots; 0 if a total overflows or nothing is asked for."""
     gives = reader.uint()
     reader.binary(16)
     takes, lots = reader.uint(), reader.uint()
@@ -110,7 +110,7 @@ def _all_lots(reader: Reader) -> int:
 
 
 class Columns:
-    """What a scan found, one row per transaction; immutable, and holds the scanned bytes.
+    """The result of a scan, with one row per transaction. It is immutable, and holds the scanned bytes.
 
     count            n, the number of transactions
     data             the scanned bytes; `span(i)` is where signed transaction i stands in them
@@ -225,11 +225,11 @@ class Columns:
         return self._rows[as_index(i, self.count, "i")].public_keys
 
     def movements(self, codes: Buffer, start: int = 0, end: int | None = None) -> list[PlainMovement]:
-        """What transactions of the bulk path from ``start`` to ``end`` moved that succeeded by these receipt codes.
+        """Return the movements of the successful bulk-path transactions from ``start`` to ``end``.
 
         Those have no operations but 1 to 3, 57, 74 and DEALINGS. codes: 4 bytes for each transaction, as
-        `execute_plain` writes them. They do not say who executed a transaction: the range is to hold only what
-        `execute_plain` decided. Fees are no movements.
+        `execute_plain` writes them. The codes do not say who executed a transaction, so the range must hold only those
+        that `execute_plain` decided. Fees are not movements.
         """
         found, (first, last) = as_codes(codes, self.count), as_range(start, end, self.count)
         return [
@@ -441,5 +441,5 @@ def encode_batch(network_id: bytes, maker: bytes, epoch: int, sequence: int, tra
 
 
 def batch_digest(batch: Buffer) -> bytes:
-    """The name of an unsigned batch: H("p2pl.ba1" || batch)."""
+    """Return the digest that identifies an unsigned batch: H("p2pl.ba1" || batch)."""
     return sha256(BATCH_TAG + as_bytes(batch, "batch"))

@@ -1,7 +1,7 @@
-"""States as their users hold them.
+"""The public interface of the state: immutable versions and writable branches.
 
-A *version* is 64 tops of trees and never changes; a *branch* is 64 tops that its one owner replaces. ``commit`` asks
-for all hashes, so that readers of a version only ever read.
+A *version* is the roots of 64 trees and never changes; a *branch* is 64 roots that its one owner replaces. ``commit``
+computes all hashes, so that readers of a version only ever read.
 """
 
 import itertools
@@ -146,9 +146,9 @@ class Version:
     ) -> list[tuple[bytes, bytes | None, bytes | None]]:
         """Up to `limit` rows in which a table differs from `since`: (key, value there, value here), None for no row.
 
-        Keys ascend, from the first above `after` on. The cost goes with what differs, not with what is there: equal
-        subtrees have equal hashes. The two versions need not descend from each other. Of a table that `since` did not
-        have every row is new.
+        Keys ascend, from the first above `after` on. The cost depends on the differences, not on the table's size:
+        equal subtrees have equal hashes. The two versions need not descend from each other. If `since` lacks the table,
+        every row is new.
         """
         tables, before = self._tables(), _as_version(since)._tables()
         number = tables.check_table(table)
@@ -281,12 +281,12 @@ class Branch:
             return tables.delete(*tables.check_key(table, key))
 
     def delete_prefix(self, table: int, prefix: bytes) -> int:
-        """Deletes all rows whose key starts so; returns their number."""
+        """Delete all rows whose keys have this prefix, and return their number."""
         with self._owned() as tables:
             return tables.delete_prefix(*tables.check_prefix(table, prefix))
 
     def delete_below(self, table: int, key_prefix_exclusive: bytes, limit: int | None = None) -> int:
-        """Deletes the rows whose key is below the given (start of a) key, the first ``limit``; returns their number."""
+        """Delete up to ``limit`` rows whose keys are below the given key or prefix, and return their number."""
         with self._owned() as tables:
             return tables.delete_below(*tables.check_prefix(table, key_prefix_exclusive), limit)
 
@@ -307,25 +307,30 @@ class Branch:
 
     @property
     def fees_taken(self) -> int:
-        """What execute_plain took from the payers of fees on this branch so far."""
+        """The total fees that `execute_plain` has charged on this branch."""
         return self._fees_taken
 
     @property
     def dealings_written(self) -> bytes:
-        """Which instructions and offers the last execute_plain wrote, new offers apart: of each write 37 bytes, the
-        index of the transaction in 4, the table, the identifier. None here, since they are left to the rules."""
+        """The instructions and offers that the last `execute_plain` wrote, except new offers.
+
+        Each write has 37 bytes: the transaction's index (4), the table and the identifier. This core has none, since it
+        leaves these operations to the rules.
+        """
         return b""
 
     @property
     def dealings_moved(self) -> bytes:
-        """What moved when they settled instructions and took offers: of each movement 127 bytes, the index of the
-        transaction in 4, the operation, the buckets that units left and came to, the identifier of the instruction or
-        offer, asset, giver, taker, and the amount in 8. Nothing here."""
+        """The movements by which the last `execute_plain` settled instructions and took offers. This core has none.
+
+        Each has 127 bytes: the transaction's index (4), the operation, the source and target buckets, the identifier of
+        the instruction or offer, the asset, the deliverer, the receiver, and the amount (8).
+        """
         return b""
 
     @property
     def matches_left(self) -> int:
-        """What the last execute_plain left of its `matches`. All of them here, since trading is left to the rules."""
+        """The `matches` that the last `execute_plain` left unused: all, since this core leaves trading to the rules."""
         return self._matches_left
 
     @property
@@ -361,8 +366,8 @@ class Branch:
         what the payers paid is added to `fees_taken`, and is the caller's to give to somebody. Rows of REPLAY that have
         expired are the caller's to delete. `rules_version` is the block's; no transaction that needs more is decided.
 
-        With the time of the block the compiled core goes on where rules of the market are in nobody's way: through
-        standing offers, and assets with rules about holders or permissions. This one leaves all of them to the rules.
+        Given the block's time, the compiled core also handles standing offers, and assets with holder rules or
+        permissions, unless a market rule intervenes. This one leaves all of them to the rules.
 
         `surcharges` is 0 where there are none, 1 while their budget lasts and 2 once it is spent
         (market/execution/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also

@@ -88,9 +88,9 @@ def _nearest_leaf(node: Node, key: bytes) -> _Leaf:
 
 
 def _rebuild(path: list[_Fork], key: bytes, node: Node | None) -> Node | None:
-    """Copies the forks of `path` (top first) with `node` hung in where the path of `key` leads.
+    """Copy the inner nodes of `path` (root first), with `node` attached where the path of `key` leads.
 
-    None means that nothing is left there: the fork above it gives way to its other child.
+    None deletes that subtree: its parent is replaced by the other child.
     """
     for fork in reversed(path):
         right = _bit(key, fork.bit)
@@ -115,7 +115,7 @@ def _leaves(node: Node | None) -> Iterator[_Leaf]:
 
 
 class Tables:
-    """64 tops of trees with the number of rows of each; what versions and branches share."""
+    """The roots of 64 trees with their row counts. It is the base of versions and branches."""
 
     __slots__ = ("counts", "tops", "widths")
 
@@ -274,7 +274,7 @@ class Tables:
 
 
 def differences(before: list[Node], now: list[Node]) -> Iterator[tuple[bytes, bytes | None, bytes | None]]:
-    """The rows in which what two `rest`s hold differs: (key, value before or None, value now or None), keys ascending.
+    """Yield the rows that differ between two results of `rest`: (key, old value or None, new value or None), by key.
 
     Two next subtrees with the same hash are passed over; else the one that may hold more is opened, until both are
     leaves.

@@ -1,4 +1,4 @@
-"""What both implementations of the core share: errors, values, and the greatest sizes."""
+"""The errors, values and size limits that both implementations of the core share."""
 
 from dataclasses import dataclass
 from enum import IntEnum
@@ -34,7 +34,7 @@ class Flags(bytes):
 
 
 class MalformedBytes(ValueError):
-    """Bytes from outside that are not what they must be. `code` is stable, `offset` counts from the first byte."""
+    """Untrusted bytes are malformed. `code` is stable, and `offset` counts from the first byte."""
 
     def __init__(self, code: str, offset: int) -> None:
         super().__init__(f"{code} at byte {offset}")
@@ -55,7 +55,7 @@ class BranchInUse(RuntimeError):
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The genesis limits that decide about the form of a batch. All counts are inclusive maxima.
+    """The genesis limits by which a batch is validated. All counts are inclusive maxima.
 
     max_operations is below 2^16: a receipt names an operation by a number that is not `WHOLE_TRANSACTION`.
     """
@@ -78,7 +78,7 @@ class Limits:
 
 
 class PlainMovement(NamedTuple):
-    """What one operation of a transaction of the bulk path moved.
+    """A movement by one operation of a bulk-path transaction.
 
     transaction, operation   its place: index in the columns, index in the transaction
     code                     1 transfer: free units of the source became free units of the target
@@ -116,7 +116,7 @@ class Proof(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """What the signatures of columns are worth.
+    """The result of verifying the signatures of scanned columns.
 
     maker            whether the maker's signature is valid; True where there is none (single transactions)
     flags            n flags, one for each transaction: 1 if all its signatures are valid
@@ -129,7 +129,7 @@ class Verdict(NamedTuple):
 
     @property
     def valid(self) -> bool:
-        """Whether every signature is."""
+        """Whether every signature is valid."""
         return self.maker and 0 not in self.flags
 
     def __bool__(self) -> bool:

@@ -10,7 +10,7 @@ BATCH_SIGNATURE_TAG = b"p2pl.bs1"
 
 
 def verify_columns_by(columns: Columns, verify: Callable[[bytes, bytes, list[bytes]], bytes]) -> Verdict:
-    """By whatever verifies batches. The maker's signature is one of the batch, the first."""
+    """Verify the columns' signatures with the given batch verifier. The maker's signature comes first."""
     if not isinstance(columns, Columns):
         raise TypeError(f"columns must be Columns, not {type(columns).__name__}")
     maker = [BATCH_SIGNATURE_TAG + columns.digest] if columns.maker else []

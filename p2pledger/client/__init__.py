@@ -1,1 +1,1 @@
-"""What a party runs: the library, the light client, tools for programs, and confidential wallets."""
+"""Client-side code: the library, the light client, tools for programs, and confidential wallets."""

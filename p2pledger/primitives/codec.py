@@ -52,7 +52,7 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
 
 
 def decode_own(data: bytes, *, what: str) -> Value:
-    """As ``decode``, of bytes that ``encode`` has written: nobody asks again whether they are canonical."""
+    """Like ``decode``, for trusted bytes that ``encode`` wrote. It skips the check that they are canonical."""
     try:
         return msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
     except (ValueError, TypeError, msgpack.UnpackException) as error:
@@ -61,7 +61,7 @@ def decode_own(data: bytes, *, what: str) -> Value:
 
 
 def encode_own(value: Value) -> bytes:
-    """As ``encode``, of a value that this program has made of allowed types: nobody looks at each item again."""
+    """Like ``encode``, for a trusted value of allowed types. It skips the check of each item."""
     packed: bytes = msgpack.Packer().pack(value)
     return packed
 
@@ -99,7 +99,7 @@ class Fields:
         self._at = 0 if version is None else 1
 
     def value(self) -> Value:
-        """The next field, whatever it is."""
+        """Read the next field without checking its type."""
         value = self._values[self._at]
         self._at += 1
         return value
@@ -126,7 +126,7 @@ class Fields:
         return value
 
     def binary_or_nothing(self, name: str, width: int) -> bytes:
-        """Bytes of one width, or none at all."""
+        """Read the next field: bytes of exactly this width, or empty."""
         value = self.binary(name, most=width)
         if len(value) not in (0, width):
             raise PeerFault(f"field {name} has {len(value)} bytes, not 0 or {width}", code="malformed")

@@ -52,7 +52,7 @@ else:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class _Model:
-    """Lends what all frozen slotted dataclasses have in common."""
+    """A template that supplies the attributes common to all frozen slotted dataclasses."""
 
 
 def _record(given: type[Any]) -> type[Any]:
@@ -110,7 +110,7 @@ def _is_plain(given: type[Any]) -> bool:
 
 
 def _compiled(kind: type[Any], name: str, parameters: str, lines: list[str], **names: Any) -> Any:
-    """A method that knows ``names``. Its globals are those of the class's module, where its annotations are read."""
+    """Compile a method that can refer to ``names``. It gets the globals of the class's module, for its annotations."""
     body = "\n  ".join(lines or ["pass"])
     source = f"def outer({', '.join(names)}):\n def {name}({parameters}):\n  {body}\n return {name}"
     made: dict[str, Any] = {}
@@ -122,7 +122,7 @@ def _compiled(kind: type[Any], name: str, parameters: str, lines: list[str], **n
 
 @cache
 def _code(source: str) -> CodeType:
-    """Many classes have the same fields, and so the same methods."""
+    """Compile source, with a cache because many classes have the same fields and so the same methods."""
     return compile(source, "<string>", "exec", dont_inherit=True)
 
 

@@ -83,7 +83,7 @@ def require_type(name: str, value: object, kind: type, hint: str = "") -> None:
 
 
 def leaves(error: BaseException) -> list[BaseException]:
-    """Return the errors in nested exception groups, in order; of any other error, itself."""
+    """Return the errors in nested exception groups, in order, or the error itself if it is not a group."""
     if isinstance(error, BaseExceptionGroup):
         return [leaf for inner in error.exceptions for leaf in leaves(inner)]
     return [error]

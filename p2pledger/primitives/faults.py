@@ -1,4 +1,4 @@
-"""Faults that tests plant, to see that somebody notices.
+"""Faults that tests inject, to prove that the checkers detect them.
 
 All are False in production, and nothing but a constructor argument of the simulator or of a test ever sets one: no
 setting, no environment, no message. A checker that finds none of these would find nothing else either
@@ -15,7 +15,7 @@ __all__ = ["NO_FAULTS", "Faults"]
 
 @dataclass(frozen=True, slots=True)
 class Faults:
-    """What is done wrong on purpose. For tests only."""
+    """Switches for deliberate protocol violations. For tests only."""
 
     accept_equivocation: bool = False
     """Simplex: a second proposal of one view replaces the first, and is voted for as well."""

@@ -20,17 +20,17 @@ _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def once(function: _Function) -> _Function:
-    """Remembers what was made for each class; as ``cache`` is typed, it would not take classes."""
+    """Cache a function's result for each class. The type annotations of ``cache`` do not accept classes."""
     return cast(_Function, cache(function))
 
 
 def function_that_makes(
     kind: type[Any], parameters: Sequence[str], values: Sequence[str], names: Mapping[str, Any]
 ) -> Callable[..., Any]:
-    """A function of these parameters that makes a record of ``kind``.
+    """Generate a function with these parameters that constructs a record of ``kind``.
 
     ``values`` are expressions of Python for its fields, one for each that the constructor takes, in its order;
-    ``names`` are what else they speak of.
+    ``names`` are the other names that they use.
     """
     twin = _open_twin(kind)
     if twin is None:
@@ -55,7 +55,7 @@ def _given(kind: type[Any]) -> list[str]:
 
 @once
 def _open_twin(kind: type[Any]) -> type[Any] | None:
-    """The class with the slots of ``kind`` whose fields can be set; None where the constructor does more than that."""
+    """Return a mutable class with the slots of ``kind``, or None if its constructor does more than set fields."""
     if "__slots__" not in vars(kind) or len(_given(kind)) != len(dataclasses.fields(kind)):
         return None
     # Bases that are frozen dataclasses forbid what this class is for.
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
 else:
 
     def replace(record, /, **changes):
-        """The same record with other values in the fields that are named."""
+        """Return a copy of a record with new values in the named fields."""
         return _replacing(type(record), tuple(changes))(record, *changes.values())
 
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def without_collector() -> Iterator[None]:
-    """For work that makes many objects and no cycles, and for measurements that a collection would distort."""
+    """Pause garbage collection, for work that makes many objects and no cycles, and for measurements."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -59,7 +59,7 @@ class Keypair:
 
     @property
     def trouble(self) -> str:
-        """Why a node's external signer is away, so that signing raises ``SignerFailed``. Otherwise empty."""
+        """Why a node's external signer is unavailable, so that signing raises ``SignerFailed``; otherwise empty."""
         return ""
 
     def session_key(self) -> tuple[Keypair, Delegation] | None:

@@ -1,5 +1,4 @@
-"""Names of assets and accounts: how 16 and 32 bytes are read and written by people
-(docs/reference/protocol/encoding.md)."""
+"""Converts between the names and identifiers of assets and accounts (docs/reference/protocol/encoding.md)."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ _ISIN: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
 
 
 class AssetKind(IntEnum):
-    """What an asset is: its instrument is an ISIN, or a currency code."""
+    """The kind of an asset: a security, named by an ISIN, or money, named by a currency code."""
 
     SECURITY = 0
     MONEY = 1
@@ -96,12 +95,12 @@ def account_of_key(key: bytes) -> bytes:
 
 
 def stake_id(account: bytes, salt: bytes) -> bytes:
-    """The identifier of a row of stake: its owner's account and 16 bytes that he chose."""
+    """Return a stake's identifier, from its owner's account and a 16-byte salt."""
     return tagged_hash(STAKE_TAG, account + salt)
 
 
 def object_id(code: int, creator: bytes, salt: bytes) -> bytes:
-    """The identifier of what an operation of this code makes for an account, told apart by the 16 bytes it carries."""
+    """Return the identifier of the record that an operation creates, from its code, account and 16-byte salt."""
     return tagged_hash(OBJECT_TAG, bytes([code]) + creator + salt)
 
 
@@ -129,7 +128,7 @@ def as_known(name: str, known: Collection[str]) -> str:
 
 
 def suggestion(name: str, known: Sequence[str]) -> str:
-    """ "Did you mean ...?" where one of the known names is near, else the list of them."""
+    """Return "Did you mean ...?" if a known name is similar, and otherwise list the known names."""
     from difflib import get_close_matches
 
     folded, typed = {item.casefold(): item for item in known}, name.casefold()

@@ -17,7 +17,7 @@ _MAX_WEIGHT: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """``threshold`` out of weighted ``keys`` ((32-byte key, weight), ascending by key); versions count from 1."""
+    """A signing policy: a ``threshold`` of weighted ``keys`` ((32-byte key, weight), by key). Versions count from 1."""
 
     threshold: int
     keys: tuple[tuple[bytes, int], ...]

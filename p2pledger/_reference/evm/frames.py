@@ -111,7 +111,7 @@ class Call(NamedTuple):
 
 
 class Frame:
-    """``pc`` is the position of the current instruction, and ``next_pc`` that of the following one."""
+    """A call frame. ``pc`` is the position of the current instruction, and ``next_pc`` that of the following one."""
 
     __slots__ = ("call", "checkpoint", "code", "gas", "memory", "next_pc", "pc", "return_data", "stack", "world")
 

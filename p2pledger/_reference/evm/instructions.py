@@ -19,7 +19,7 @@ _STIPEND: Final = 2_300
 
 
 class Instruction(NamedTuple):
-    """It needs ``inputs`` words on the stack, and leaves ``outputs`` in their place."""
+    """An instruction. It needs ``inputs`` words on the stack, and leaves ``outputs`` in their place."""
 
     name: str
     inputs: int

@@ -25,7 +25,10 @@ _SCHEMA: Final = "p2pledger.cluster.added/1"
 
 @dataclass(frozen=True, slots=True)
 class AddedNode:
-    """``key`` is its public node key. ``is_observer``: it is read-only, and not meant to get a seat."""
+    """A node that was added to a cluster.
+
+    ``key`` is its public node key. ``is_observer``: it is read-only, and not meant to get a seat.
+    """
 
     key: bytes
     is_observer: bool

@@ -1,4 +1,4 @@
-"""A card: what an institution says about itself in public. It holds no secret.
+"""A card is an institution's public description of itself. It holds no secret.
 
 kind        member                  node
 validator   yes                     votes
@@ -28,13 +28,13 @@ __all__ = ["ANY_HOST", "KINDS", "Card", "cards_in", "read_small", "read_toml", "
 
 KINDS: Final = ("validator", "regulator", "reader", "client")
 ANY_HOST: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-"""Hosts that stand for all addresses of a machine, and how a program on that machine calls them."""
+"""Maps each wildcard listen address to the loopback address at which a local client reaches it."""
 _MOST_FILE_BYTES: Final = 48 * 2**20
 
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """Keys are public keys in hexadecimal. ``registers``: the codes of those that it keeps."""
+    """An institution's public description. Keys are in hexadecimal; ``registers`` has its registers' codes."""
 
     name: str = ""
     kind: str = "validator"
@@ -60,11 +60,11 @@ class Card:
 
     @property
     def contact(self) -> Contact:
-        """Of a validator."""
+        """The key, name, address and region of this validator's node."""
         return Contact(bytes.fromhex(self.node_key), self.name, *host_and_port(self.address), self.region)
 
     def check(self) -> Card:
-        """BadConfiguration names the institution and what is wrong."""
+        """Validate the card. Raises BadConfiguration, naming the institution and the fault."""
         name = self.name
         if (
             not name.isprintable()
@@ -118,7 +118,7 @@ class Card:
 
     @classmethod
     def of(cls, table: Mapping[str, Any]) -> Card:
-        """From a table of TOML. BadConfiguration as ``check``."""
+        """Build a card from a TOML table. Raises BadConfiguration as ``check`` does."""
         who, defaults = table.get("name", "a member"), asdict(cls())
         require_known(table, [item.name for item in fields(cls)], f"{who}: field")
         values: dict[str, Any] = {}
@@ -134,7 +134,7 @@ class Card:
 
 
 def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
-    """The ``[[members]]`` of a file."""
+    """Return the cards in the ``[[members]]`` tables of a file."""
     tables = values.get("members")
     try:
         if not isinstance(tables, list) or not tables or not all(isinstance(table, dict) for table in tables):
@@ -152,12 +152,12 @@ def require_known(given: Collection[str], known: Collection[str], what: str) -> 
 
 
 def toml_lines(values: Mapping[str, object]) -> str:
-    """Printable texts, whole numbers and lists of them are the same in JSON and TOML."""
+    """Format values as TOML lines. JSON and TOML write printable texts, integers and lists of them alike."""
     return "".join(f"{name} = {json.dumps(value, ensure_ascii=False)}\n" for name, value in values.items())
 
 
 def read_small(path: Path, what: str) -> bytes:
-    """A file that somebody else wrote. BadConfiguration if it cannot be read, or is far too large."""
+    """Read an untrusted file. Raises BadConfiguration if it is unreadable or far too large."""
     try:
         with path.open("rb") as file:
             data = file.read(_MOST_FILE_BYTES + 1)

@@ -95,5 +95,5 @@ def _keypair(key: str | Path | Keypair) -> Keypair:
 
 
 def _owner(key: str | Path | Keypair) -> str:
-    """Whose a key is, as far as its file says it."""
+    """Return the owner's name from a key file, or "client" for a ``Keypair``."""
     return "client" if isinstance(key, Keypair) else KeyFile.load(Path(key)).name

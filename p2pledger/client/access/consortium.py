@@ -1,11 +1,11 @@
-"""Who takes part: the genesis of a consortium, and the secret keys behind it.
+"""The genesis of a consortium, and the secret keys of its members and validators.
 
 The default is the joint bond ledger of two depositories: CCDC and CSDC keep a register each, ICBC is the cash bank
 whose register holds money, two venues and the depositories validate, brokers trade. A validator's node key (which
 votes) and its business key (which signs transactions) are different keys.
 
 Keys come from the operating system, or from a small integer: then they are DEV KEYS, which anybody can compute.
-Profile and engine decide what else stands in the genesis (``development.py``).
+Profile and engine decide the rest of the genesis (``development.py``).
 """
 
 from __future__ import annotations
@@ -57,8 +57,7 @@ MAX_VALIDATORS: Final = 40
 
 @dataclass(frozen=True, slots=True)
 class MemberPlan:
-    """A member to be: its name and roles (those of ``primitives.genesis.ROLES``), and the code of the register that it
-    keeps, if it keeps one."""
+    """A planned member: its name, roles (see ``primitives.genesis.ROLES``) and the code of its register, if any."""
 
     name: str
     roles: tuple[str, ...]
@@ -66,7 +65,7 @@ class MemberPlan:
 
 
 def validator_names(count: int) -> tuple[str, ...]:
-    """CCDC, CSDC, VENUE-A, VENUE-B, VENUE-C, ... InvalidInput outside 1 .. 40."""
+    """Return CCDC, CSDC, VENUE-A, VENUE-B and so on. Raises InvalidInput unless there are 1 to 40."""
     if not 1 <= count <= MAX_VALIDATORS:
         raise InvalidInput(
             f"{count} validators are not possible here", why=f"1 to {MAX_VALIDATORS} are", code="bad_validators"
@@ -106,10 +105,10 @@ class Consortium:
         overrides: Mapping[str, int] | None = None,
         time_ms: int | None = None,
     ) -> Consortium:
-        """The default consortium, with ``members`` added. A validator is a member too.
+        """Create the default consortium, with ``members`` added. Each validator is also a member.
 
-        Without ``profile`` a consortium, without ``engine`` the profile's own; ``parameters`` for this machine if none
-        are given. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
+        ``profile`` defaults to consortium, ``engine`` to the profile's default, and ``parameters`` to values that suit
+        this machine. ``rules``: the rules version with which the network begins. ``overrides``: single parameters.
         ``time_ms``: the time of the genesis.
         """
         from p2pledger.client.access.development import (
@@ -258,9 +257,9 @@ class Consortium:
 
     @classmethod
     def load(cls, directory: Path, *, seed: int | None = None) -> Consortium:
-        """What ``save`` wrote. BadConfiguration where something is missing or does not fit.
+        """Load a directory that ``save`` wrote. Raises BadConfiguration if a file is missing or inconsistent.
 
-        ``node_keys`` includes the added nodes. It lacks those that cannot be had: a damaged node must not keep the
+        ``node_keys`` includes the added nodes. It omits keys that cannot be loaded: a damaged node must not keep the
         others from running.
         """
         genesis = load_genesis(directory)
@@ -274,12 +273,12 @@ class Consortium:
 
 
 def node_directory(directory: Path, name: str) -> Path:
-    """Where the node of that name keeps everything, in a cluster's directory."""
+    """Return the directory of the named node inside a cluster's directory."""
     return directory / "nodes" / name
 
 
 def load_node_key(directory: Path, seat: Validator) -> Keypair:
-    """The secret key of a node in a cluster's directory. BadConfiguration unless it is the expected one."""
+    """Load a node's secret key from a cluster's directory. Raises BadConfiguration unless it is the expected key."""
     folder = node_directory(directory, seat.name)
     keypair = load_keypair(folder)
     if keypair.public_key != seat.key:
@@ -295,7 +294,7 @@ def has_genesis(directory: Path) -> bool:
 
 
 def load_genesis(directory: Path) -> Genesis:
-    """The genesis of a cluster directory, or of a file itself. BadConfiguration unless there is a good one."""
+    """Load the genesis from a cluster's directory or a file. Raises BadConfiguration if it is missing or invalid."""
     path = directory if directory.is_file() else directory / GENESIS_FILE
     try:
         return Genesis.decode(path.read_bytes())

@@ -1,13 +1,13 @@
-"""Asks the process that runs a cluster to do something.
+"""Sends control requests to the process that runs a cluster.
 
-A Unix socket in the cluster's directory (which only its owner can enter) takes one JSON line, such as
-``{"do": "kill", "node": "VENUE-A"}``, and answers with one: ``{"ok": true}``, with a ``note`` where there is more to
-say, or ``{"error": {...}}``. Lines such as ``{"progress": "..."}`` may come before the answer. Only what needs the
-running process goes this way; the state of the cluster is read from cluster.json and from /proc, so that it can be seen
-after a crash, too.
+A Unix socket in the cluster's directory (which only its owner can enter) takes one JSON line, such as ``{"do": "kill",
+"node": "VENUE-A"}``, and answers with one: ``{"ok": true}``, with a ``note`` where there is more to say, or ``{"error":
+{...}}``. Lines such as ``{"progress": "..."}`` may come before the answer. Only requests that need the running process
+use the socket; the state of the cluster is read from cluster.json and from /proc, so that it can be seen after a crash,
+too.
 
-A socket's path may have about a hundred bytes, a directory's more. So the socket is named through a descriptor of the
-directory: /proc/self/fd/N/control.sock.
+A socket's path is limited to about a hundred bytes, and a directory's may be longer. So the socket is named through a
+descriptor of the directory: /proc/self/fd/N/control.sock.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _MAX_LINE_BYTES: Final = 65_536
 
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
-    """By which path the socket of a directory can be reached."""
+    """Yield a path to the directory's control socket that is short enough for a Unix socket."""
     descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
     try:
         yield f"/proc/self/fd/{descriptor}/{SOCKET_FILE}"
@@ -42,7 +42,7 @@ def socket_path(directory: Path) -> Iterator[str]:
 
 
 async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = None) -> dict[str, Any]:
-    """One JSON object. ValueError for anything else. ``unread`` keeps what follows it for the next call."""
+    """Read one line as a JSON object, or raise ValueError. ``unread`` buffers further bytes for the next call."""
     data = bytearray() if unread is None else unread
     while (end := data.find(b"\n")) < 0:
         chunk = await stream.receive_some(4096)
@@ -57,7 +57,7 @@ async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = N
 
 
 def running_state(directory: Path) -> ClusterState:
-    """Who runs in this directory. InvalidInput ``not_running`` if nobody does, naming what was left behind."""
+    """Return the running cluster's state. Raises InvalidInput ``not_running``, naming any leftover nodes."""
     refuse_institution(directory)
     state = ClusterState.load(directory)
     if state is None or not state.supervisor.is_alive:
@@ -83,9 +83,9 @@ async def request(
     details: Mapping[str, object] | None = None,
     on_progress: Callable[[str], object] = lambda sentence: None,
 ) -> str:
-    """Asks the process that runs the cluster to do something, and waits until it is done; what there is to say then.
+    """Send a request to the process that runs the cluster, wait until it is done, and return the answer's note.
 
-    ``details``: what else the request says: groups, other, amount.
+    ``details`` has the request's further fields: groups, other, amount.
     """
     running_state(directory)
     sock = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)

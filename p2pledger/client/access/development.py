@@ -1,6 +1,6 @@
-"""What a network on one machine is made with: parameters, money and stakes for each engine and profile.
+"""Defaults for a network on one machine: parameters, money and stakes for each engine and profile.
 
-Everything is short here, so that a person can watch it: half a second between blocks where an engine waits between
+All intervals are short, so that a person can watch it: half a second between blocks where an engine waits between
 blocks, and finality some blocks deep. A network over real distances would wait longer.
 
     engine     a block every       final
@@ -44,11 +44,11 @@ __all__ = [
 STAKED: Final = ("pos", "dpos")
 """Engines under which stake decides who writes blocks."""
 _BLOCK_INTERVAL_MS: Final = 5
-"""A view of Simplex seldom takes less, so the load sets the pace."""
+"""A Simplex view seldom takes less time than this, so the load determines the block rate."""
 _BLOCK_MS: Final = 500
 _POS_SLOT_MS: Final = 100
 _BATCH_DELAY_MS: Final = 200
-"""Time for which a batch stays open where blocks are so far apart: then fewer and larger ones do."""
+"""How long a batch stays open under engines with long block intervals, where fewer and larger batches suffice."""
 _FINALITY_DEPTH: Final = 12
 _DIFFICULTY_WINDOW: Final = 30
 _INITIAL_DIFFICULTY: Final = 2**21
@@ -56,7 +56,7 @@ _INITIAL_DIFFICULTY: Final = 2**21
 _MONEY: Final = 10**9
 _VALIDATOR_STAKE: Final = 1_000_000
 _POS_ROWS: Final = 4
-"""Stakes of a validator under pos: one that has just won leaves three that age, so blocks come evenly."""
+"""Stakes for each validator under pos. When one wins, the other three keep ageing, so blocks come evenly."""
 _MEMBER_STAKE: Final = 100_000
 _LEAST_FEE: Final = 1
 _BLOCK_REWARD: Final = 1_000
@@ -68,7 +68,7 @@ _SETTLING_S: Final = 10.0
 
 
 def chosen(profile: str, engine: str) -> tuple[str, str]:
-    """Profile and engine where one or both are left open (empty). InvalidInput for a name that is not known."""
+    """Return the profile and the engine, with defaults for empty ones. Raises InvalidInput for an unknown name."""
     profile = profile or "consortium"
     if profile not in PROFILES:
         raise InvalidInput(f"profile {profile!r} is not known", hint=f"One of {', '.join(PROFILES)}", code="usage")
@@ -78,7 +78,7 @@ def chosen(profile: str, engine: str) -> tuple[str, str]:
 
 
 def measured_difficulty(block_ms: int = _BLOCK_MS) -> int:
-    """Hashes that all cores of this machine together do in the time of a block: where proof of work begins well."""
+    """Return the hashes that all cores of this machine compute in one block time, as an initial difficulty."""
     began_s = time.perf_counter()
     core.pow_search(b"p2pledger", 0, _MEASURED_HASHES, 0)
     per_s = _MEASURED_HASHES / max(time.perf_counter() - began_s, 1e-6)
@@ -88,7 +88,7 @@ def measured_difficulty(block_ms: int = _BLOCK_MS) -> int:
 def development_parameters(
     profile: str, engine: str, validators: int, *, difficulty: int = _INITIAL_DIFFICULTY
 ) -> Parameters:
-    """``difficulty``: the hashes that the first blocks of proof of work take."""
+    """Return an engine's development parameters. ``difficulty`` is the initial hashes per proof-of-work block."""
     parameters = Parameters()
     if engine == "simplex":
         parameters = replace(parameters, block_interval_ms=_BLOCK_INTERVAL_MS)
@@ -145,7 +145,7 @@ def lasting(engine: str, parameters: Parameters, seconds: float) -> Parameters:
 
 
 def money_of(profile: str, engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Money, ...]:
-    """Free native money: for members where it is of any use, and for nodes where their reports cost a fee."""
+    """Return the initial native money: for members if there are fees or stakes, and for nodes if there are fees."""
     accounts = [account_named(member) for member in members] if profile == "public" or engine in STAKED else []
     if profile == "public":
         accounts += [account_of_key(keypair.public_key) for keypair in node_keys.values()]
@@ -153,7 +153,7 @@ def money_of(profile: str, engine: str, members: Sequence[str], node_keys: Mappi
 
 
 def stakes_of(engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Stake, ...]:
-    """Every validator stakes with its business account; under dpos the other members delegate, each to one in turn."""
+    """Return the initial stakes. Every validator stakes; under dpos, the other members delegate to them in turn."""
     if engine not in STAKED:
         return ()
     keys = [keypair.public_key for keypair in node_keys.values()]
@@ -173,9 +173,9 @@ def stakes_of(engine: str, members: Sequence[str], node_keys: Mapping[str, Keypa
 
 
 def needed_weight(genesis: Genesis, validators: Validators | None = None) -> int:
-    """Of the validators' weight, how much must run so that trades become final.
+    """Return the validator weight that must be running for trades to become final.
 
-    By work or stake alone one producer is enough, slower; elsewhere more than two thirds have to build or to vote.
+    Under pow and pos one producer is enough, though slower. Other engines need more than two thirds.
     ``validators`` are those in force, by default the founders.
     """
     return 1 if genesis.engine in ("pow", "pos") else (validators or genesis.validator_set).quorum

@@ -1,4 +1,4 @@
-"""What lies in a cluster's directory, and who is using it.
+"""The layout of a cluster's directory, and the processes that use it.
 
     genesis.bin          the genesis, whose hash identifies the network
     keys/NAME.json       business keys of the members          (mode 0600)
@@ -14,8 +14,8 @@
     explorer.address     the explorer's address; its log is explorer.log
     lock                 locked while the cluster runs
 
-A process id alone proves nothing: it may belong to somebody else by now. A process is known here by its id *and* the
-moment it started, which the kernel tells in /proc.
+A process id alone proves nothing: it may have been reused. So a process is identified by its id *and* its start time
+from /proc.
 """
 
 from __future__ import annotations
@@ -77,18 +77,18 @@ class ProcessIdentity:
 
     @classmethod
     def of(cls, pid: int) -> ProcessIdentity | None:
-        """None if no such process exists."""
+        """Return the identity of the process with this id, or None if there is none."""
         fields = _stat(pid)
         return None if fields is None else cls(pid, int(fields[19]))
 
     @property
     def is_alive(self) -> bool:
-        """Whether this very process runs; a zombie does not."""
+        """Whether this process is still running. A zombie is not."""
         fields = _stat(self.pid)
         return fields is not None and int(fields[19]) == self.started and fields[0] != "Z"
 
     def kill(self, number: int = signal.SIGKILL) -> bool:
-        """Sends a signal to this very process. False if it is gone."""
+        """Send a signal to this process. Return False if it has ended."""
         if not self.is_alive:
             return False
         try:
@@ -109,14 +109,14 @@ def _stat(pid: int) -> list[str] | None:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What a process has used so far: processor time, and the memory it holds now."""
+    """A process's processor time so far, and its present memory use."""
 
     cpu_s: float = 0.0
     rss_mib: float = 0.0
 
 
 def usage_of(pid: int) -> Usage:
-    """Zeros if the process is gone."""
+    """Return a process's resource usage, or zeros if it has ended."""
     fields = _stat(pid)
     if fields is None or fields[0] == "Z":
         return Usage()
@@ -149,7 +149,7 @@ class NodeState:
 
 
 def trouble_of(nodes: Iterable[NodeState]) -> str:
-    """Which nodes do not run, and why; empty if all do."""
+    """Describe the nodes that are not running, and why. Return "" if all are running."""
     return " | ".join(
         node.failure or f"node {node.name} is {node.state}"
         for node in nodes
@@ -166,13 +166,13 @@ class ClusterState:
     supervisor: ProcessIdentity
     nodes: tuple[NodeState, ...]
     faults: tuple[str, ...] = ()
-    """Those in force that were asked for by command, a sentence each."""
+    """The active faults that were injected by command, each described in a sentence."""
     ahead_ms: int = 0
     """How far the clocks of all nodes are ahead of the machine's; negative after a start date in the past."""
 
     @property
     def leftovers(self) -> tuple[NodeState, ...]:
-        """Nodes that live on though the process that ran them is gone."""
+        """The nodes that are still running although their supervisor has ended."""
         return () if self.supervisor.is_alive else tuple(node for node in self.nodes if node.is_alive)
 
     def save(self, directory: Path) -> None:
@@ -181,7 +181,7 @@ class ClusterState:
 
     @classmethod
     def load(cls, directory: Path) -> ClusterState | None:
-        """None if there is no such file; BadConfiguration if it is not ours."""
+        """Load cluster.json; None if it is missing. Raises BadConfiguration if it is invalid."""
         path = directory / STATE_FILE
         try:
             data = read_bounded(path)
@@ -237,7 +237,7 @@ def is_institution(directory: Path) -> bool:
 
 
 def refuse_institution(directory: Path) -> None:
-    """BadConfiguration where a command for whole clusters meets the directory of one institution."""
+    """Raise BadConfiguration if a command for whole clusters is given the directory of one institution."""
     if is_institution(directory):
         hint = "Its commands are listed by: p2pledger node --help"
         raise BadConfiguration(
@@ -246,7 +246,7 @@ def refuse_institution(directory: Path) -> None:
 
 
 def refuse_foreign(directory: Path) -> None:
-    """BadConfiguration if the directory holds what no cluster put there: nothing of others is ever mixed in."""
+    """Raise BadConfiguration if the directory has unrelated files, so that a cluster never mixes its own with them."""
     refuse_institution(directory)
     if directory.exists() and not directory.is_dir():
         raise BadConfiguration(f"{directory} is not a directory", hint="Choose another with --directory")

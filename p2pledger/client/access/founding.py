@@ -1,9 +1,9 @@
 """Founders agree on a genesis without sharing a machine or a secret.
 
 The founding file lists their cards and the parameters. Each founder signs it with its member key and its node key,
-which also proves that it holds them. What is signed is the hash of the genesis and the file's *canonical text*: every
-parameter spelled out, founders by name. So comments, order and line ends do not matter. A signature file carries that
-text, and so a disagreement is named by founder and field.
+which also proves that it holds them. The signatures cover the hash of the genesis and the file's *canonical text*:
+every parameter spelled out, founders by name. So comments, order and line ends do not matter. A signature file carries
+that text, and so a disagreement is named by founder and field.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _MAX_AHEAD_MS: Final = 3_600_000
 
 @dataclass(frozen=True)
 class Founding:
-    """``money``: native money for each founder, and for each validator's node. ``stake``: for each unit of weight."""
+    """A founding file. ``money``: native money per founder and validator node. ``stake``: per unit of weight."""
 
     name: str
     time_ms: int
@@ -62,7 +62,7 @@ class Founding:
 
     @classmethod
     def make(cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[Card]) -> Founding:
-        """``head`` needs name and time_ms; the rest has defaults. BadConfiguration unless it gives a genesis."""
+        """Build it from ``head``, which needs name and time_ms. Raises BadConfiguration unless the genesis is valid."""
         require_known(head, _HEAD, "field")
         for name, kind in _HEAD.items():
             value = head.get(name, None if name in ("name", "time_ms") else kind())
@@ -138,7 +138,7 @@ class Founding:
 
     @cached_property
     def text(self) -> str:
-        """The canonical text. Signatures that exist depend on every byte of it."""
+        """The canonical text. Changing any byte of its format invalidates existing signatures."""
         head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _HEAD}})
         parameters = "[parameters]\n" + toml_lines(self.parameters.stated())
         return "\n".join([head, parameters, *(card.toml() for card in self.members)])
@@ -164,11 +164,11 @@ class Founding:
 
     @cached_property
     def message(self) -> bytes:
-        """What founders sign."""
+        """The message that founders sign."""
         return FOUNDING_TAG + tagged_hash(FOUNDING_TAG, self.genesis.hash + self.text.encode())
 
     def signed_by(self, own: Card, keypairs: Sequence[Keypair]) -> Signature:
-        """InvalidInput unless the file lists this founder as its own card does. Its weight is for all to agree on."""
+        """Sign as a founder. Raises InvalidInput unless the file matches its own card, apart from the weight."""
         listed = next((card for card in self.members if card.name == own.name), None)
         if listed is None:
             hint = "Give your card.toml to whoever drafts the file"
@@ -183,7 +183,7 @@ class Founding:
         return Signature(own.name, self.text, {keypair.public_key: keypair.sign(self.message) for keypair in keypairs})
 
     def unsigned(self, signatures: Mapping[bytes, bytes]) -> list[str]:
-        """The founders of whom a valid signature is missing."""
+        """Return the names of the founders whose signatures are missing or invalid."""
 
         def has_signed(key: bytes) -> bool:
             return key in signatures and verify(key, signatures[key], self.message)
@@ -232,7 +232,7 @@ class Founding:
         return found + [sentence for card in self.members for sentence in card.unused()]
 
     def differences(self, other: Founding) -> list[str]:
-        """How this one differs from the other, field by field."""
+        """Describe each field in which this founding file differs from another."""
         mine, theirs = ({card.name: asdict(card) for card in one.members} for one in (self, other))
         heads = [{name: getattr(one, name) for name in _HEAD} | asdict(one.parameters) for one in (self, other)]
         found = [*_differences(*heads)]
@@ -251,7 +251,7 @@ def _differences(found: Mapping[str, Any], expected: Mapping[str, Any]) -> Itera
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """What one founder signed, and its signatures by public key."""
+    """The text that one founder signed, and its signatures by public key."""
 
     founder: str
     text: str
@@ -277,9 +277,10 @@ class Signature:
 
 
 def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, bytes]:
-    """The signatures of all founders, by key.
+    """Verify the signatures of all founders, and return them by public key.
 
-    P2PLedgerError ``founders_disagree``, ``not_a_founder``, ``bad_signature`` or ``signature_missing``, naming who.
+    Raises P2PLedgerError ``founders_disagree``, ``not_a_founder``, ``bad_signature`` or ``signature_missing``, naming
+    the founder.
     """
     others: dict[str, list[str]] = {}
     for one in signatures:

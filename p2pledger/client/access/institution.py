@@ -126,7 +126,7 @@ class Institution:
 
     @classmethod
     def load(cls, directory: Path) -> Institution:
-        """BadConfiguration ``no_institution`` where there is none."""
+        """Load an institution's directory. Raises BadConfiguration ``no_institution`` if it is not one."""
         if not is_institution(directory):
             hint = "Name its directory with --directory, or make one with: p2pledger node init"
             if is_cluster(directory):
@@ -142,7 +142,7 @@ class Institution:
 
     @property
     def folder(self) -> Path:
-        """That of its node. InvalidInput ``no_node`` if it has none."""
+        """The directory of its node. Raises InvalidInput ``no_node`` if it has none."""
         if not self.card.has_node:
             raise InvalidInput(
                 f"{self.card.name} is a client, and has no node", where=str(self.directory), code="no_node"
@@ -154,18 +154,18 @@ class Institution:
         return self.directory / "keys" / f"{self.card.name}.json"
 
     def take_member_key(self, path: Path) -> None:
-        """Copies a key file as it is, plain or not. InvalidInput if it is somebody else's."""
+        """Copy a key file unchanged, encrypted or not. Raises InvalidInput if the key belongs to another member."""
         if (owner := KeyFile.load(path).name) != self.card.name:
             raise InvalidInput(f"this is the key of {owner}, not of {self.card.name}", where=str(path))
         write_durably(self.member_key_file, path.read_bytes(), mode=0o600)
 
     def keypairs(self) -> list[Keypair]:
-        """Its member key and its node key, as far as its kind has them."""
+        """The institution's member key and node key, if it has them."""
         member = [KeyFile.load(self.member_key_file).keypair] if self.card.is_member else []
         return member + ([load_keypair(self.folder)] if self.card.has_node else [])
 
     def network(self) -> NetworkFile:
-        """BadConfiguration ``not_joined`` before ``join``."""
+        """The network file by which it joined. Raises BadConfiguration ``not_joined`` before ``join``."""
         load_genesis(self.directory)
         return NetworkFile.load(self.directory / NETWORK_JSON)
 
@@ -191,13 +191,13 @@ class Institution:
         return list(known.by_key.values())
 
     def place(self) -> Place:
-        """Where programs on this machine reach its node."""
+        """Return the address and key by which local clients reach its node."""
         config = load_config(self.folder)
         return Place(local_host(config.listen_host), config.listen_port, bytes.fromhex(self.card.node_key))
 
     @contextmanager
     def stopped(self) -> Iterator[None]:
-        """Keeps its node from starting. DirectoryInUse while it runs."""
+        """Keep its node from starting during a ``with`` block. Raises DirectoryInUse if the node is running."""
         lock = DirectoryLock(self.folder, "p2pledger node")
         try:
             yield
@@ -205,7 +205,7 @@ class Institution:
             lock.release()
 
     def join(self, network: NetworkFile, settings: Mapping[str, Any]) -> None:
-        """Takes the genesis and the addresses. With a newer file of the same network it takes the addresses again."""
+        """Store a network file's genesis and addresses. A newer file of the same network updates the addresses."""
         genesis, card = network.genesis, self.card
         if (self.directory / GENESIS_FILE).exists() and (own := load_genesis(self.directory)).hash != genesis.hash:
             if own.network_id == genesis.network_id:
@@ -264,7 +264,7 @@ class Institution:
 
 @contextmanager
 def filling(directory: Path) -> Iterator[None]:
-    """For a directory that must be new or empty. It is empty again after an error."""
+    """Require a new or empty directory for a ``with`` block, and empty it again if the block raises."""
 
     def contents() -> list[Path]:
         return sorted(path for path in directory.iterdir() if path.name != "lost+found")
@@ -287,7 +287,7 @@ def filling(directory: Path) -> Iterator[None]:
 
 
 def stored_nodes(directory: Path) -> dict[str, Validator]:
-    """The nodes whose files belong into the directory of a cluster or an institution, by name."""
+    """Return, by name, the nodes whose files are in the directory of a cluster or an institution."""
     if not is_institution(directory):
         return cluster_nodes(directory, load_genesis(directory))
     institution = Institution.load(directory)

@@ -1,4 +1,4 @@
-"""Secret keys on disk, and keys that are not secret at all."""
+"""Key files, and development keys that anybody can compute."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ class KeyFile:
     keypair: Keypair = field(repr=False)
 
     def save(self, path: str | Path, passphrase: str | None = None) -> None:
-        """Encrypted, if there is a passphrase. InvalidInput if the file exists: a key is never overwritten."""
+        """Write the file, encrypted if there is a passphrase. Raises InvalidInput rather than overwrite a key."""
         self._write(Path(path), passphrase, fresh=True)
 
     @classmethod
     def set_passphrase(cls, path: Path, ask: Callable[[], str | None]) -> KeyFile:
-        """Rewrites a file, whole or not at all. ``ask`` gives the new passphrase, or None to decrypt the key."""
+        """Rewrite a key file atomically. ``ask`` returns the new passphrase, or None to decrypt the key."""
         there = cls.load(path)
         was_original = path.name == KEY_FILE and is_marked_original(path.parent)
         cls(there.name, Keypair.from_seed(there.keypair.seed))._write(path, ask(), fresh=False)
@@ -73,7 +73,7 @@ class KeyFile:
 
     @classmethod
     def load(cls, path: str | Path, passphrase: str | None = None) -> KeyFile:
-        """BadConfiguration unless the file is there and is a key file, a member's or a node's.
+        """Load a member's or a node's key file. Raises BadConfiguration if it is missing or invalid.
 
         An encrypted key is opened at its first use: by ``passphrase``, else by the environment, else by a prompt.
         """
@@ -141,5 +141,5 @@ def load_keys(directory: Path) -> dict[str, Keypair]:
 
 
 def development_keypair(seed: int, purpose: str, name: str) -> Keypair:
-    """A DEV KEY: anybody who knows the seed has it too. For trials and tests, never for money."""
+    """Derive a DEV KEY, which anybody who knows the seed can compute. Use it for tests, never for real assets."""
     return Keypair.from_seed(sha256(f"p2pledger dev key/{seed}/{purpose}/{name}".encode()).digest())

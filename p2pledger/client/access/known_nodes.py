@@ -21,14 +21,14 @@ _MAX_NODES: Final = 256
 
 
 class KnownNodes:
-    """``directory``: where the list is kept for later programs, if anywhere."""
+    """The discovered validators. ``directory``, if given, stores them for later runs."""
 
     def __init__(self, network_id: bytes, directory: Path | None = None) -> None:
         self._network_id, self._directory = network_id, directory
         self._contacts = (Contacts.load(directory) if directory else None) or Contacts()
 
     def places(self, known: list[Place], keypair: Keypair | None = None) -> list[Place]:
-        """Return the ``known`` places, followed by the further ones that were learnt."""
+        """Return the ``known`` node addresses, followed by the discovered ones."""
         learnt = [Place(one.host, one.port, one.key, keypair) for one in self._contacts.by_key.values()]
         return list(dict.fromkeys(known + learnt))
 

@@ -29,7 +29,7 @@ _PUBLIC_DEGREE: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class NetworkFile:
-    """``height``: at which ``nodes`` were the validators. ``degree`` is the setting that all nodes have to share."""
+    """A network file. ``nodes`` were the validators at ``height``. All nodes must share the setting ``degree``."""
 
     genesis: Genesis
     nodes: tuple[Contact, ...]
@@ -58,7 +58,7 @@ class NetworkFile:
 
     @classmethod
     def load(cls, path: Path) -> NetworkFile:
-        """BadConfiguration unless it is one, and all founders that it lists have signed its genesis."""
+        """Load a network file. Raises BadConfiguration if it is invalid or lacks a listed founder's signature."""
         where = str(path)
         values = json_of(read_small(path, "network file"), where, "network file", error=BadConfiguration)
         try:

@@ -56,7 +56,7 @@ def other_places(institution: Institution) -> list[tuple[str, Place]]:
 
 @asynccontextmanager
 async def reach(institution: Institution, consortium: Consortium, member: str, node: str) -> AsyncIterator[Client]:
-    """A client as ``Remote.connect`` gives it. CannotConnect, or the refusal of a node, if none takes it."""
+    """Yield a client, as ``Remote.connect`` does. If no node accepts it, raises CannotConnect or a node's refusal."""
     card, named = institution.card, other_places(institution)
     names = [name for name, _ in named] + [card.name] * card.has_node
     if node and node not in names:

@@ -49,9 +49,9 @@ _PAGE: Final = 1_000
 
 
 class Remote:
-    """A cluster that somebody else runs, or the network of an institution. Only a cluster has a ``state``.
+    """A cluster that another process runs, or the network of an institution. Only a cluster has a ``state``.
 
-    BadConfiguration if there is neither, InvalidInput if the cluster is not running.
+    Raises BadConfiguration if the directory is neither, and InvalidInput if the cluster is not running.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -121,7 +121,7 @@ class Remote:
         return next((name for name in names if account_named(name) == account), "")
 
     def payer(self, member: str) -> str:
-        """Who pays. Commands default to the first member of a cluster; an institution without that key pays itself."""
+        """Return the fee payer: ``member``, or the institution if it lacks the key of that default member."""
         if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
             return self.institution.card.name
         return member
@@ -140,7 +140,7 @@ class Remote:
         return (self.names.name_of(account) or account.hex()) if self.consortium.keys_of(account) else ""
 
     def _nodes(self) -> tuple[NodeState, ...]:
-        """As they are at the moment. They may all be gone and come back: whoever waits for an outcome waits on."""
+        """Return the nodes' present states. All may be down for a time, while callers keep waiting for outcomes."""
         state = ClusterState.load(self.directory)
         return self.state.nodes if state is None else state.nodes
 
@@ -299,7 +299,7 @@ def load_consortium(directory: Path) -> Consortium:
 
 
 async def decimals_of(client: Client, assets: Iterable[bytes] | None) -> dict[bytes, int]:
-    """asset -> its decimals; of all assets if None. InvalidInput, with a suggestion, for one that does not exist."""
+    """Return decimals by asset; None selects all. Raises InvalidInput, with a suggestion, for an unknown asset."""
     known = await all_decimals(client)
     if assets is None:
         return known
@@ -307,7 +307,7 @@ async def decimals_of(client: Client, assets: Iterable[bytes] | None) -> dict[by
 
 
 def require_asset(decimals: Mapping[bytes, int], asset: bytes) -> int:
-    """The decimals of an asset. InvalidInput, with a suggestion, for one that does not exist."""
+    """Return an asset's decimals. Raises InvalidInput, with a suggestion, for an unknown asset."""
     if asset not in decimals:
         raise InvalidInput(
             f"there is no asset {asset_text(asset)}",
@@ -340,7 +340,7 @@ async def keeper_of(client: Client, asset: bytes) -> bytes:
 
 
 async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[int, dict[bytes, bytes]]]:
-    """All rows of some tables, by table and key, in one state, and its height: asked again if a block came between."""
+    """Return all rows of some tables, by table and key, and their height. Retry if a block arrives between reads."""
     while True:
         found: dict[int, dict[bytes, bytes]] = {}
         heights = set()
@@ -359,7 +359,7 @@ async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[i
 
 
 class TableReader:
-    """Rows that a node told, with the face of a state: for rules of the ledger that only read."""
+    """Presents rows fetched from a node as a state, for ledger rules that only read."""
 
     def __init__(self, tables: Mapping[int, Mapping[bytes, bytes]]) -> None:
         self._tables = tables
@@ -376,7 +376,7 @@ class TableReader:
 
 
 async def heights_of(directory: Path, state: ClusterState, timeout_s: float = 2.0) -> dict[str, tuple[int, int]]:
-    """The height of the last final block and of the head, of each node that answers in time."""
+    """Return the final height and the head's height of each node that answers in time."""
     remote = Remote(directory)
     heights: dict[str, tuple[int, int]] = {}
 

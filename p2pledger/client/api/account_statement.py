@@ -57,7 +57,7 @@ _KEEPERS: Final = {
     "pledged": "pledge",
     "committed": "venue position",
 }
-"""The usual holder of the units in each bucket, for objects that the positions of the account do not show."""
+"""The usual kind of record that encumbers each bucket, for records that the account's positions do not show."""
 _TRADING: Final = ("enter_trading_order", "cancel_trading_order")
 _DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
 _WAIT_MS: Final = 1
@@ -92,7 +92,7 @@ _Place = tuple[bytes, str, str]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """From the end of one block to that of another, for the assets of some registers."""
+    """The period between the ends of two blocks, for the assets of some registers."""
 
     opening: Moment
     closing: Moment
@@ -143,7 +143,7 @@ class Line:
 
 
 class AccountStatement:
-    """``spans``: between which blocks it is, mostly one for all registers. ``account_statement`` opens it.
+    """A statement, from ``account_statement``. ``spans`` has its block ranges, usually one for all registers.
 
     ``obligations``: the debts of and to the ``accounts`` that were open at the close. A reader that may see only the
     holdings of one asset gets none.
@@ -278,7 +278,7 @@ class _Lines:
         self.moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
 
     def add(self, account: bytes, block: BlockEntries) -> None:
-        """Only the movements that the statement lists become events, which cost ten times as much as an entry."""
+        """Add an entry. Only movements that the statement lists become events, which cost ten times as much."""
         ids: Mapping[Value, bytes] = dict(block.ids)
         names, listed = [], []
         for entry in block.entries:

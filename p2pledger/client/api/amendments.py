@@ -33,7 +33,7 @@ REPLACING: Final = frozenset(
         "set_recovery",
     ]
 )
-"""These state a whole list or rule set. Leaving a term out is the way to end it."""
+"""Operations that replace a whole list or rule set, so that omitting a term removes it."""
 
 
 def note_on_omitted_terms(operation: str) -> str:

@@ -17,7 +17,7 @@ __all__ = ["Ended", "filled_in", "kept_block", "taken_in", "transactions_of"]
 Ended = tuple["SignedTransaction", int]
 """A transaction, and the code with which it ended."""
 _BLOCKS_BACK: Final = 10_000
-"""In so many blocks an offer is looked for."""
+"""How many earlier blocks are searched for an offer."""
 
 
 async def kept_block(client: Client, height: int) -> BlockAnswer | None:

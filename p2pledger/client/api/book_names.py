@@ -176,7 +176,7 @@ async def with_trading_fields(
 
 
 async def _with_present_terms(client: Questions, names: Names, given: dict[str, Any]) -> dict[str, Any]:
-    """The operation states all terms, so a change of the tick alone would drop the price limit and the membership."""
+    """Fill in a book's present terms, so that changing only the tick does not reset the price limit or membership."""
     timetable = given.get("timetable")
     if isinstance(timetable, str) and re.match(r" *[0-9:]+ +[A-Za-z]", timetable):  # As 'book show' prints it.
         given["timetable"] = [entry.split() for entry in re.split("[,;]", timetable)]

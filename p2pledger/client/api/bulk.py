@@ -97,7 +97,7 @@ def _parts(item: object) -> tuple[str, dict[str, Written], str]:
 
 
 async def _for_each(work: Callable[[int], Awaitable[None]], numbers: range, tasks: int) -> P2PLedgerError | None:
-    """Run ``work`` in several tasks. After an error, finish what has begun, and return that of the lowest number."""
+    """Run ``work`` in several tasks. After an error, finish started items and return the lowest-numbered error."""
     waiting, failures = iter(numbers), dict[int, P2PLedgerError]()
 
     async def take_turns() -> None:

@@ -104,7 +104,7 @@ async def journal_of(source: Viewer, company: bytes, until_day: int | None = Non
 
 
 async def chain_of(source: Viewer, company: bytes, label: str) -> Viewed[Chain]:
-    """Return a certificate with all that it comes from, and all that have come from it."""
+    """Return a certificate with all its predecessors and successors."""
     answer = await source.view(CertificateLine, "share_certificate", company, label)
     found, unread = {label: (0, answer.statement)}, []
     for step in (-1, 1):

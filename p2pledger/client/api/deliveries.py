@@ -52,18 +52,18 @@ from p2pledger.primitives.schema.field_types import Account
 __all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
 
 _VALID_HEIGHTS: Final = 1_000
-"""Heights for which a new transaction is valid, where the network remembers as many."""
+"""The number of blocks for which a new transaction is valid, if the network's replay window allows it."""
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
 _TOLD_WITHIN_S: Final = 10.0
-"""What is not told by then is handed in again."""
+"""A transaction without an outcome after this time is resubmitted."""
 _ON_ITS_WAY: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
-"""Answers after which the node will tell what became of a transaction."""
+"""The submission codes after which the node will report the transaction's outcome."""
 _UNRECORDED: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE)
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS: Final = 0
 _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
-"""The table of the parameters, and the key before that of the fee. Unlike a view, nodes of all versions have rows."""
+"""The parameters' table, and the key before the fee's. Nodes of all versions serve rows, but not every view."""
 FEE_QUERY: Final = "rows", (_PARAMETERS, _BEFORE_FEE, 1)
 
 
@@ -106,7 +106,7 @@ class Intent:
     """As in ``Kept``."""
     outcome: Outcome | None = None
     fee_age_s: float = 0.0
-    """It may use a fee that was read so long ago, which saves a round trip."""
+    """The maximum age of a cached fee that it may use, which saves a round trip."""
 
 
 class Deliveries(Submissions):
@@ -121,9 +121,9 @@ class Deliveries(Submissions):
         """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self._admissions = SendWindow()
-        """Transactions count until the node has accepted or refused them."""
+        """Limits the transactions that the node has not yet accepted or refused."""
         self._deferrals = SendWindow(MIN_WINDOW)
-        """Transactions that met a full block count until their next outcome. They hold up no others."""
+        """Limits resubmissions after a full block, until their next outcome. They delay no other transactions."""
         self._last_fee = 0, -inf
         """The fee that was last read for signing, and when."""
         self.submitted_at_once = 64
@@ -209,7 +209,7 @@ class Deliveries(Submissions):
                 require_nothing_missing(scan)
 
     async def _best_height(self) -> int:
-        """The final height. The search for a current node leaves half of the caller's time for the transaction."""
+        """Return the final height, spending at most half of the caller's time on finding a current node."""
         left_s = max(0, trio.current_effective_deadline() - trio.current_time())
         with trio.move_on_after(min(2 * PATIENCE_S, left_s / 2)):
             await self.final_height()
@@ -276,7 +276,7 @@ class Deliveries(Submissions):
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
 
     async def _carry_out(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
-        """``signed`` gets the transaction of each intent, by position, as soon as the outbox has it."""
+        """Implement ``carry_out``. ``signed`` receives each intent's transaction, by position, once it is stored."""
         await self._sign(intents, signed)
         found = await self._deliver(list(signed.values()))
         for at, kept in signed.items():
@@ -399,7 +399,7 @@ class Deliveries(Submissions):
             raise WentBack("a snapshot was restored while the transaction was pending")
 
     async def _submit_in_turn(self, transactions: list[bytes], times_restored: int) -> Submission:
-        """After a restore nothing is sent. The answer *busy* then makes each caller look whether that concerns it."""
+        """Submit when the window has room. After a restore, send nothing and answer *busy*, so that callers recheck."""
         window, count = self._admissions, len(transactions)
         await window.wait()
         if times_restored != self.times_restored:
@@ -415,13 +415,13 @@ class Deliveries(Submissions):
         return submission
 
     async def _submit_together(self, items: list[tuple[bytes, int]]) -> list[Submission]:
-        """Each item is a transaction, and ``times_restored`` as its call has seen it."""
+        """Submit several calls' transactions at once. Each item is a transaction and its call's ``times_restored``."""
         submission = await self._submit_in_turn([data for data, _ in items], min([times for _, times in items]))
         answers = {code: Submission((code,), submission.retry_after_ms) for code in set(submission.codes)}
         return [answers[code] for code in submission.codes]
 
     async def _hand_in_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
-        """Hand in as many of the transactions that met a full block as the window has room for."""
+        """Resubmit the transactions that met a full block, as far as the window has room."""
         window, deferred = self._deferrals, 0
         part = dict(islice(transactions.items(), window.room(len(transactions))))
         window.enter(len(part))

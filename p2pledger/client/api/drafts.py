@@ -45,7 +45,7 @@ _HASH_BYTES: Final = 32
 _VERSION: Final = 1
 _WITH_POSTED: Final = 2
 _MOST: Final = 4_096
-"""Accounts that are asked, and signatures."""
+"""The maximum length of each list in a draft file, such as its signers or signatures."""
 
 
 class Draft:
@@ -319,7 +319,7 @@ def _posted(fields: Fields) -> list[PostDraft]:
 
 
 def _rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
-    """The rows of a list, each with the 32 bytes that it alone begins with."""
+    """Read a list of rows, and return each with its leading 32-byte key. Raises PeerFault for a repeated key."""
     rows = [Fields(row, what=name, count=2) for row in fields.array(name, most=_MOST)]
     keys = [row.binary("key", 32) for row in rows]
     if len(set(keys)) != len(keys):
@@ -328,7 +328,7 @@ def _rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
 
 
 def _said(plain: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Each field, and each item of a list, in a line of its own."""
+    """Yield a label and a text for each field, and for each item of a list."""
     for field, value in plain.items():
         if isinstance(value, list):
             yield from ((f"{field} {number}", _line(item)) for number, item in enumerate(value, start=1))

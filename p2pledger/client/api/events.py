@@ -59,9 +59,9 @@ __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 _WAIT_MS: Final = 3_000
 """How long the index holds a query for future events."""
 _LOOK_MS: Final = 100
-"""The same for a stream with an end, since no event announces it."""
+"""The shorter wait for a stream with an end height, since no event announces the end."""
 _PAUSE_S: Final = 0.1
-"""Before a node that was lost is looked for again."""
+"""The pause before reconnecting to a lost node."""
 _RETURNS_S: Final = 30.0
 """How long a new stream waits for an unreachable node, which may have the index. With a cursor it waits for ever."""
 _BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
@@ -174,7 +174,10 @@ class Stream(Generic[_EventT]):
         after: str | int = "",
         until: str | int | None = None,
     ) -> None:
-        """``names`` returns the names of accounts and assets, and fetches them again if its argument is true."""
+        """Create the stream.
+
+        ``names`` returns the names of accounts and assets, and fetches them again if its argument is true.
+        """
         self._client = client
         if isinstance(until, str) and until != "now":
             raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
@@ -184,9 +187,9 @@ class Stream(Generic[_EventT]):
         self._from_now = after == "now"
         self._position = Position() if after in ("", "now") else position_of(after)
         self._is_known = False
-        """There was an index. If there is none now, it will come back."""
+        """Whether an index was ever found. If so, the stream waits for it to return."""
         self._called: dict[bytes, str] = {b"": ""}
-        """Accounts by name; in hexadecimal those that had none when they first came."""
+        """Account names by account; hexadecimal for accounts that had no name when first seen."""
         self._assets: dict[bytes, tuple[str, int]] = {}
         """The name and decimals of each asset."""
         self._read: list[_EventT] = []
@@ -204,7 +207,7 @@ class Stream(Generic[_EventT]):
         return self._read.pop()
 
     async def page(self) -> list[_EventT]:
-        """The next events, as many as there are up to 1,000; waits for the first one. None of them: this is the end."""
+        """Wait for an event, and return up to 1,000. The result is empty at the end of the stream."""
         names = await self._learn(fresh=False)
         account = field_value(Account("account"), self._account, names)
         asset = field_value(AssetName("asset"), self._asset, names) if self._asset else b""
@@ -236,7 +239,7 @@ class Stream(Generic[_EventT]):
                 return events
 
     async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
-        """Return the next page, from the index of a current node. ConnectionLost if it has to be asked for again."""
+        """Return the next page from a current node's index. Raises ConnectionLost if the caller must retry."""
         index, mark = self._index, None
         if index is not None and (mark := (await index.needed_height())[1]) is not None:
             self._note(mark)
@@ -259,7 +262,7 @@ class Stream(Generic[_EventT]):
         self.stale = mark
 
     def close(self) -> None:
-        """End the session with the index, as a stream does that ends or is dropped. Reading on opens another."""
+        """Close the session with the index, as ending or dropping the stream does. Reading again opens a new one."""
         if self._index is not None:
             self._index.hang_up()
             self._index = None
@@ -282,7 +285,7 @@ class Stream(Generic[_EventT]):
         return self._index
 
     def _patience_s(self) -> float:
-        """For how long nodes that are away are waited for, where those that answer have no index."""
+        """Return how long to wait for unreachable nodes when the reachable ones have no index."""
         if self._is_known:
             return inf
         if len(self._client.places()) == 1:  # Most likely the one that the user has named.
@@ -290,7 +293,7 @@ class Stream(Generic[_EventT]):
         return inf if self._position.block else _RETURNS_S
 
     async def _lost(self) -> None:
-        """ConnectionLost if the client is closed."""
+        """Mark the stream stale, close its session and pause. Raises ConnectionLost if the client is closed."""
         if self._client.is_closed:
             raise self._client.lost()
         if self._index is not None and self.stale is None:

@@ -108,7 +108,7 @@ def execution_of(
     called: Callable[[bytes], str],
     asset_of: Callable[[bytes], tuple[str, int]],
 ) -> Execution:
-    """``common`` has the fields of ``Event``. The functions are those of ``events_of``."""
+    """Build an ``Execution``. ``common`` has the fields of ``Event``; the callbacks are as in ``events_of``."""
     height = common[0]
     (security, unit_decimals), (money, money_decimals) = asset_of(book.security), asset_of(book.money)
     quantity, filled, remaining, fill_quantity = (

@@ -38,17 +38,17 @@ from p2pledger.primitives.text.typed_times import read_day, read_time
 __all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
 
 _PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
-"""Entries that are asked for at once; none has a kilobyte."""
+"""The entries in one request. Each is smaller than a kilobyte."""
 _PAUSE_S: Final = 0.1
-"""Before nodes are asked again whose index is starting."""
+"""The pause before asking again a node whose index is starting."""
 _STALE_PAUSE_S: Final = 1.0
 _CATCH_UP_S: Final = 15.0
-"""For an index that refuses a session which its node has admitted: it has not reached the block that admits the key."""
+"""How long to retry an index that refuses a session because it has not reached the block that admits the key."""
 _LOOK_S: Final = 0.02
 _LOOK_AGAIN_MS: Final = 100
 _CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
 _OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
-"""Questions about a state, which an index answers about earlier ones."""
+"""The state queries that an index can answer for earlier heights."""
 _T = TypeVar("_T")
 _IndexT = TypeVar("_IndexT", bound="Index")
 

@@ -1,6 +1,6 @@
 """Gives a class the methods of other classes, and imports each of those when one of its methods is first used.
 
-A program that only trades thus pays nothing for repos, programs or order books. The tables are in ``generated/``.
+A script that only trades thus imports nothing for repos, programs or order books. The tables are in ``generated/``.
 """
 
 from collections.abc import Callable, Mapping

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _TRADE: Final = "trade"
-"""Two transfers in one transaction, beside the operations of the ledger."""
+"""The name of a pseudo-operation that stands for two transfers in one transaction."""
 _MAY_UPGRADE: Final = ("propose", "cast_vote", "activate_rules")
 _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
@@ -389,7 +389,7 @@ class LedgerBase:
 
 
 def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, Written]]]) -> bytes:
-    """Durations are not converted to times, so a repeated call has the same digest."""
+    """Return a digest of the call as written. Durations stay unconverted, so a repeated call has the same digest."""
     written = [
         (name, {field: plain_value(field, value) for field, value in fields.items() if value is not None})
         for name, fields in operations
@@ -413,7 +413,7 @@ def _account_fields(operation: str) -> list[str]:
 
 
 def _plain_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
-    """A shortcut for the commonest operation. None leaves prefixes, and all errors, to ``operation_of``."""
+    """Build a simple transfer quickly. Return None to leave prefixes and all errors to ``operation_of``."""
     if plain.keys() != _OF_A_TRANSFER or not all(type(text) is str and text for text in plain.values()):
         return None
     if is_prefix(plain["source"].strip()) or is_prefix(plain["target"].strip()):
@@ -462,7 +462,7 @@ async def drafted(
 
 
 def plain_value(name: str, value: Any) -> Any:
-    """As ``operation_of`` takes it: numbers as people write them, not as smallest units."""
+    """Convert a value for ``operation_of``. Numbers become texts, so that they do not mean smallest units."""
     match value:
         case float():
             why = "a float is not exact"
@@ -507,7 +507,7 @@ async def signed_by(
 
 
 async def _signers(client: Client, operations: Sequence[Operation], *, may_be_none: bool = False) -> tuple[bytes, ...]:
-    """The accounts that have to sign, as the state is now."""
+    """Return the accounts that must sign in the current state."""
     accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
     if not accounts and not may_be_none:
         raise no_signers(operations)

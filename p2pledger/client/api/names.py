@@ -17,7 +17,7 @@ from p2pledger.primitives.names import node_names
 _VALIDATORS: Final = 7
 _GOVERNANCE: Final = 53
 _READERS: Final = b"\x01"
-"""Two tables of the state, and the first byte of a reader's key. Unlike a view, nodes of all versions have rows."""
+"""Two state tables, and the first byte of a reader's key. Nodes of all versions serve rows, but not every view."""
 _PAGE: Final = 64
 _ASSETS_PAGE: Final = 1_000
 

@@ -53,7 +53,10 @@ class Offering:
 
 @dataclass(frozen=True, slots=True)
 class Milestone:
-    """``status`` is pending, voting, released or forfeited. ``report`` is the hash of its latest report, if any."""
+    """A campaign's milestone.
+
+    ``status`` is pending, voting, released or forfeited. ``report`` is the hash of its latest report, if any.
+    """
 
     number: int
     title: str

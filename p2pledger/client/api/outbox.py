@@ -1,17 +1,17 @@
-"""Signed transactions whose outcome is not known yet, and outcomes by name, so that nobody signs a thing twice.
+"""Stores pending transactions, and outcomes by idempotency key, so that no request is signed twice.
 
-Transactions are kept before they are sent, in memory, and in a file where there is one: then a program that dies finds
-them when it starts again. A program may give a transaction a *name* of its own, such as `T-17`: who asks for the same
-name again gets the transaction that was signed under it, or its outcome.
+Transactions are stored before they are sent: in memory, and optionally in a file that survives a crash. A caller may
+give a transaction a *name* (an idempotency key) such as `T-17`. Repeating the name returns the transaction that was
+signed under it, or its outcome.
 
-The file is a row of entries, each its length in 4 bytes (big-endian) and the canonical bytes of
+The file is a sequence of entries, each its length in 4 bytes (big-endian) and the canonical bytes of
 
     [1, name or "", request, signed transaction]                                      it is going to be sent
     [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
     [3, height, valid_until]           the network was put back to this height: see ``go_back``
 
 where *request* is a digest of the call as its program wrote it. Earlier releases stored another digest, and read none.
-What a crash has cut off at the end was never sent.
+An entry that a crash has truncated was never sent.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _KEPT: Final = 1
 _KNOWN: Final = 2
 _BACK: Final = 3
 _COUNTS: Final = {4: 4, 3: 3}
-"""Fields of an entry where they are not those of an outcome."""
+"""The field counts of the entries that are not outcomes."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
 _outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operation", "rule", "open_until")
@@ -72,7 +72,7 @@ class Kept:
 
     @classmethod
     def made(cls, identifier: bytes, signed: bytes, operations: Sequence[Operation], name: str, digest: bytes) -> Kept:
-        """The same for a transaction whose operations are at hand."""
+        """Like ``of``, for a transaction whose operations are already decoded."""
         is_urgent = all(operation.is_urgent for operation in operations)
         return cls(identifier, signed, name, digest, None, tuple(map(object_of, operations)), is_urgent)
 
@@ -94,14 +94,17 @@ class _Write:
 
 
 class Outbox:
-    """Raises InvalidInput ``outbox_in_use`` if another program holds the file, or BadConfiguration if it is invalid."""
+    """The signed transactions of a client, in memory and optionally in a file.
+
+    Raises InvalidInput ``outbox_in_use`` if another program holds the file, or BadConfiguration if it is invalid.
+    """
 
     def __init__(self, path: Path | None = None) -> None:
         self._kept: dict[bytes, Kept] = {}
         self._named: dict[str, Kept] = {}
         self._path = path
         self._end = 0
-        """Bytes of the file."""
+        """The size of the file in bytes."""
         self._writing = trio.Lock()
         self._next_write: _Write | None = None
         self._unwritten: list[bytes] = []
@@ -112,7 +115,7 @@ class Outbox:
         self._file = -1 if path is None else self._opened(path)
 
     def _opened(self, path: Path) -> int:
-        """The file, with what is in it read, and nothing cut off at its end."""
+        """Open and lock the file, load its entries, and truncate an incomplete last one. Return the descriptor."""
         file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -132,7 +135,7 @@ class Outbox:
         return file
 
     def _read(self, file: int) -> int:
-        """Takes in the entries; returns how many bytes of the file they are."""
+        """Load the entries, and return their total size in bytes."""
         whole_bytes = 0
         with open(file, "rb", closefd=False) as entries:
             while len(header := entries.read(_HEADER_BYTES)) == _HEADER_BYTES:
@@ -226,7 +229,7 @@ class Outbox:
         self._kept = {kept.id: kept for kept in self._named.values() if kept.outcome is None}
 
     async def _write(self, entries: list[tuple[Value, ...]], *, durable: bool) -> None:
-        """It cannot be cancelled: the file must not get a transaction that the caller takes for unsigned."""
+        """Append entries, shielded from cancellation so that the caller always knows what the file holds."""
         if self._file < 0 or not entries:
             return
         encoded, is_first = [encode(entry) for entry in entries], self._next_write is None
@@ -277,7 +280,7 @@ def digest_of(operations: Iterable[Operation]) -> bytes:
 
 
 def _unsalted(operation: Operation) -> tuple[Value, ...]:
-    """What an operation does: a salt is drawn anew whenever somebody asks for the same thing."""
+    """Return an operation's values without its salt, which differs each time that the same request is made."""
     code, *values = operation.values()
     named = zip(operation.form, values, strict=False)  # Fields of later rules are left out where they are empty.
     return code, *[b"" if isinstance(part, Salt) else value for part, value in named]

@@ -145,7 +145,7 @@ class PostedDrafts:
         return await self.get(post.id, has_sent=True)
 
     def _signature(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
-        """The operations by which an account signs; none if it has signed."""
+        """Return the operations by which an account signs a posted draft; none if it has signed already."""
         if draft.status not in ("open", "executed"):
             what, why = f"the draft is {draft.status}", visible(draft.line.reason)
             raise InvalidInput(what, why=why, hint="Post a new one", code="draft_ended")
@@ -192,7 +192,7 @@ class PostedDrafts:
         return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
 
     async def _lines(self, party: bytes) -> tuple[list[DraftLine], int]:
-        """With the time of the newest block."""
+        """Return a party's posted drafts, and the time of the newest block."""
         found = (await self._answered(lambda: all_pages(partial(self.client.posted_drafts, party)))).statement
         return list(found.lines), found.time_ms
 

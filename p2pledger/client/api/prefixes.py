@@ -25,7 +25,7 @@ def is_whole(text: str) -> bool:
 
 
 def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
-    """Each candidate is shown with enough digits to tell it from the others."""
+    """Return the error for an ambiguous text. It shows each candidate with enough digits to tell them apart."""
     length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
     shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
     why = ", ".join(shown[:_MAX_NAMED]) + (", ..." if len(shown) > _MAX_NAMED else "")

@@ -120,7 +120,7 @@ class Prepared:
         return self.coder.result(self.entry, self.operation.data, output)
 
     def failure(self, output: bytes, stated: str, line: int) -> Failure:
-        """``stated`` is the ledger's short description."""
+        """Describe a failed run. ``stated`` is the ledger's short description."""
         coder = self.coder
         if self.entry is not None and isinstance(self.operation, CallProgram):
             coder = coder.beside_arguments(self.entry, self.operation.data[4:])
@@ -139,7 +139,7 @@ async def compiled_of(source: Source) -> Compiled:
 def prepare_deployment(
     names: Names, now_ms: int, who: str, compiled: Compiled, arguments: Arguments, allow: Allow, **terms: str | int
 ) -> Prepared:
-    """``terms`` are ``name``, ``slots`` and ``salt``. Raises InvalidInput ``missing_feature``."""
+    """Prepare a deployment. ``terms`` are ``name``, ``slots`` and ``salt``. Raises InvalidInput ``missing_feature``."""
     coder = Coder(compiled.interface, names, {}, now_ms)
     constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
     if "@" in str(name):
@@ -180,7 +180,7 @@ async def prepare_call(
     may_be_finished: bool = False,
     arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given,
 ) -> Prepared:
-    """Without a ``function``, it is the retry of a failed wake-up. Only a read may lack ``who``.
+    """Prepare a call or, without a ``function``, the retry of a failed wake-up. Only a read may omit ``who``.
 
     ``may_be_finished`` is for repeating a call that may have finished the program. ``arrange`` fits a command
     line's arguments to the function.
@@ -229,7 +229,7 @@ async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
 
 
 async def simulated(client: Questions, prepared: Prepared) -> ProgramSimulation:
-    """Return the node's simulation: for now, or where the reader may not choose, for the newest block's time."""
+    """Simulate a call at the present time, or at the newest block's time if the reader may not choose one."""
     data = encode(prepared.operation.values())
     try:
         return (await client.view(ProgramSimulation, "program_simulation", data, prepared.coder.now_ms)).statement
@@ -294,7 +294,7 @@ async def paged_steps(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> 
 
 
 def _traced_lines(prepared: Prepared, steps: Sequence[TraceStep]) -> tuple[TracedLine, ...]:
-    """The compiler's own instructions count towards the line before them."""
+    """Group a trace by source line. Compiler-generated instructions count towards the preceding line."""
     own, starts = [step for step in steps if not step.depth], list[tuple[int, int]]()
     for step in own:
         if (line := prepared.line_at(step.pc)) and (not starts or starts[-1][0] != line):
@@ -348,7 +348,7 @@ async def outcome_of(
 async def _output_and_events(
     client: Questions, outcome: Outcome, run: RunReceipt, expected: ProgramRun | None
 ) -> tuple[bytes | None, tuple[ProgramEvent, ...] | None]:
-    """Return what a receipt holds only in part or as a hash; None where neither the simulation nor an index has it."""
+    """Return the full output and events, which a receipt abridges; None if no simulation or index has them."""
     output = run.output if run.output_bytes == len(run.output) else None
     if expected is not None and expected.output and run.events_hash == events_hash(expected.events, expected.output):
         return expected.output, expected.events
@@ -364,7 +364,7 @@ async def _output_and_events(
 
 
 def _fits(receipt: RunReceipt, run: ProgramRun) -> bool:
-    """Under rules version 5, a receipt proves only the start and the length of a long output."""
+    """Return whether a run matches a receipt. Rules version 5 proves only a long output's start and length."""
     hashes = events_hash(run.events), events_hash(run.events, run.output)
     is_same_output = len(run.output) == receipt.output_bytes and run.output.startswith(receipt.output)
     return is_same_output and receipt.events_hash in hashes

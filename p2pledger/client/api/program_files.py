@@ -45,7 +45,7 @@ class OpenedProgram:
 
 
 def program_name(line: ProgramLine, names: Names) -> str:
-    """Such as ``note@broker-1``."""
+    """Return a program's full name, such as ``note@broker-1``."""
     return f"{line.name}@{names.name_of(line.party) or line.party.hex()}"
 
 

@@ -25,13 +25,13 @@ if TYPE_CHECKING:  # The command line loads a client only when it needs one.
 __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 
 INSTRUCTION: Final = "instruction"
-"""The field by which operations name an instruction."""
+"""The name of the field by which operations refer to an instruction."""
 TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
 _MOST_PAGES: Final = 10
-"""Pages of instructions among which a mistyped reference is looked for."""
+"""The pages of instructions that are searched for a mistyped reference."""
 _MAX_NAMESAKES: Final = 1_000
-"""Instructions with one reference among which a choice is made."""
+"""The maximum number of instructions with the same reference that are considered."""
 _DELIBERATE_DIGITS: Final = 8
 """A reference of this many digits does not begin an identifier by chance."""
 _MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
@@ -89,7 +89,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
 
 
 async def _contracts_named(client: Questions, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
-    """The search reads all contracts. If they exceed the row budget, a prefix that has matched still counts."""
+    """Return the contracts that a text names. If the search exceeds the row budget, earlier prefix matches count."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES, Identifiers
 
@@ -313,7 +313,7 @@ async def instruction_named(
 
 
 async def _instructions_referenced(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
-    """Without the indexes a page ends at the row budget, so even an empty one may have a successor."""
+    """Return the instructions with a reference. Without the indexes, even an empty page may have a successor."""
     lines: list[InstructionLine] = []
     after = b""
     while 0 < len(text.encode()) <= 35:

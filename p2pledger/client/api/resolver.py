@@ -49,7 +49,7 @@ class _NotLookedUp(Exception):
 
 
 class _NeedsDirectory(Exception):
-    """Only the whole directory can say what a text means, or suggest a name."""
+    """Raised if resolving a text, or suggesting a name, needs the whole directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +104,7 @@ class Resolver:
         self._loading = trio.Lock()
         self._existing: set[bytes] = set()
         self._last_meant: dict[str, bytes] = {}
-        """Only for guessing whose keys to read."""
+        """The account that each name last resolved to. Used only to guess which keys to read ahead."""
         self._since = client.times_restored, client.times_lost
 
     def read_key_files(self) -> dict[str, bytes]:
@@ -155,7 +155,7 @@ class Resolver:
         return await (self._with_current_directory(work) if to_sign else work(await self._directory()))
 
     async def _with_current_directory(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
-        """A stale directory may explain an error, but decides no name."""
+        """Run ``work`` with the whole directory. A stale one may explain an error, but never resolves a name."""
         while True:
             with allow_stale() as marks:
                 names = await self._directory()

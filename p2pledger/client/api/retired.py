@@ -27,7 +27,7 @@ from p2pledger.primitives.responses.views import InstructionLine, InstructionLis
 
 _T = TypeVar("_T")
 PATIENCE_S: Final = 15.0
-"""For an index that is starting, or has not reached the last retirement."""
+"""How long to wait for an index that is starting, or has not reached the last retirement."""
 _PAUSE_S: Final = 0.1
 _MAX_PARTS: Final = 4_096
 NO_ANSWER: Final = ("no_index", "cannot_connect")

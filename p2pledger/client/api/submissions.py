@@ -43,14 +43,14 @@ _T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
 """Most transactions in one submission."""
 _SOON_S: Final = 1.0
-"""What is on its way is told by then, as a rule. So only then is it worth to read blocks for what was forgotten."""
+"""Pending outcomes usually arrive within this time. Only then are blocks searched for evicted outcomes."""
 _SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
-"""Most bytes of transactions in one submission: the rest of the message is for what goes round them."""
+"""The maximum bytes of transactions in one submission. The rest of the message is for framing."""
 _WAKE_TOGETHER: Final = 64
 _MAX_TURN: Final = 3
 """Waiting calls resume in up to four groups. Otherwise busy tasks move in step, and idle while a block is made."""
 _BACKLOG: Final = 4_096
-"""Most messages that a stream keeps for who reads it."""
+"""The maximum number of unread messages that a stream buffers."""
 _QUEUED_BYTES: Final = 4 * 1_048_576
 """Bytes queued above which submissions wait: a node that takes them slowly must not cost the session."""
 
@@ -64,9 +64,9 @@ class Submission:
 
 
 class _Stream(ABC, Generic[_T]):
-    """What a node tells, as it comes. Ends with ConnectionLost.
+    """A stream of a node's reports, in order of arrival. It ends with ConnectionLost.
 
-    Whoever lets 4,096 messages lie loses the rest, and is told: P2PLedgerError ``settlements_overflow``.
+    A reader that falls 4,096 messages behind loses the rest, and gets P2PLedgerError ``settlements_overflow``.
     """
 
     def __init__(self, client: Submissions) -> None:
@@ -87,7 +87,7 @@ class _Stream(ABC, Generic[_T]):
         self._send.close()
 
     def close(self) -> None:
-        """No more is wanted."""
+        """Stop receiving reports."""
         self._client.forget(self)
         self._send.close()
         self._receive.close()
@@ -97,7 +97,7 @@ class _Stream(ABC, Generic[_T]):
 
     @abstractmethod
     def _items(self, message: Settled) -> tuple[_T, ...]:
-        """What a message says, an item for each transaction."""
+        """Split a message into one item for each transaction."""
 
     async def __anext__(self) -> tuple[_T, ...]:
         told = await self.next_as_told()
@@ -109,7 +109,7 @@ class _Stream(ABC, Generic[_T]):
         return [] if told is None else [told]
 
     async def next_as_told(self) -> tuple[_T, ...] | Settled:
-        """The same without an item for each: outcomes in columns, as the node sent them, for who hears of very many."""
+        """Return the next message undecoded, with its outcomes in columns. It is faster for large volumes."""
         self._client.check_loop()
         try:
             return await self._receive.receive()
@@ -144,14 +144,14 @@ class Submissions(SharedReads):
         super().__init__(session, genesis)
         self._outcomes: OrderedDict[bytes, Outcome] = OrderedDict()
         self._unread: deque[Settled] = deque()
-        """What was told and is not among the outcomes yet: most clients never ask for them."""
+        """Reports that are not decoded into outcomes yet, because most clients never ask for them."""
         self._unread_count = 0
         self.remembered = 65_536
-        """Most outcomes that are kept in memory for whoever asks later. Those before them are in the blocks."""
+        """The maximum number of outcomes kept in memory. Older ones must be looked up."""
         self._forgotten = range(0)
-        """Heights between which the outcomes were told that are kept no more."""
+        """The range of heights whose outcomes have been evicted from memory."""
         self._deferred: OrderedDict[bytes, None] = OrderedDict()
-        """The ids that were told ``block_full`` and have not been handed in again."""
+        """The ids that were refused with ``block_full`` and have not been resubmitted."""
         self._news = trio.Event()
         self._listeners: list[Settlements] = []
         self._followers: list[Progressions] = []
@@ -184,7 +184,7 @@ class Submissions(SharedReads):
         return Submission(tuple(codes), retry_after_ms)
 
     def _drop_deferred(self, transactions: Sequence[bytes]) -> None:
-        """Forget ``block_full`` for transactions that are handed in again: it is not the outcome of this attempt."""
+        """Forget ``block_full`` for resubmitted transactions, since it is not the outcome of this attempt."""
         genesis = self._genesis
         ids = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))[0].ids
         again = self._deferred.keys() & {ids[at : at + 32] for at in range(0, len(ids), 32)}
@@ -253,7 +253,7 @@ class Submissions(SharedReads):
         )
 
     async def _told(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
-        """Moves outcomes from ``missing`` to ``found`` as the node tells them, until none is missing."""
+        """Move outcomes from ``missing`` to ``found`` as the node reports them, until none is missing."""
         session = self._submitted_in or self._session  # A read may have moved the client since.
         while True:
             self._take(missing, found)
@@ -267,7 +267,7 @@ class Submissions(SharedReads):
                 await trio.lowlevel.checkpoint()
 
     def _take(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
-        """The same with what was told by now."""
+        """Like ``_told``, but only for the outcomes that have already arrived."""
         while self._unread:
             for outcome in outcomes_of(self._unread.popleft()):
                 self._outcomes[outcome.id] = outcome
@@ -336,13 +336,13 @@ class Submissions(SharedReads):
             progressions.put(message)
 
     def _forget(self, height: int) -> None:
-        """Outcomes that were told of this block are not kept."""
+        """Record that outcomes of this height have been evicted from memory."""
         known = self._forgotten or range(height, height + 1)
         self._forgotten = range(min(known.start, height), max(known.stop, height + 1))
 
 
 def _ids(ids: Iterable[bytes]) -> set[bytes]:
-    """InvalidInput for anything that is the identifier of no transaction."""
+    """Return transaction ids as a set. Raises InvalidInput for any that is not 32 bytes."""
     wanted = set(ids)
     for one in wanted:
         if type(one) is not bytes or len(one) != 32:

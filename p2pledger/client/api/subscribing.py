@@ -40,7 +40,7 @@ async def with_quantities(client: Questions, operation: str, fields: Mapping[str
 
 
 async def require_secret_due(client: Questions, names: Names, fields: Mapping[str, Any]) -> None:
-    """Keep back a lottery's secret that the ledger would refuse: a refused transaction is published too."""
+    """Refuse to send a lottery's secret that the ledger would reject, since a refused transaction is public too."""
     if fields.get("offering") and fields.get("by"):
         line = await _offering(client, fields["offering"])
         if line.secret_due_from != account_of(names, fields["by"]):

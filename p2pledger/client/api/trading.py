@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 _MAX_PASSES: Final = 8
-"""Of a mass cancel, while somebody replaces the orders faster than they are cancelled."""
+"""The maximum passes of a mass cancel, in case orders are replaced faster than they are cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ if TYPE_CHECKING:
 
     @dataclass(frozen=True, slots=True)
     class _AcceptedOrder(OrderOutcome):
-        """``| Any`` is typeshed's way to allow a test for a rare None without demanding one."""
+        """An outcome whose order is normally present. ``| Any`` allows a test for None without requiring one."""
 
         order: TradingOrder | Any = None
 

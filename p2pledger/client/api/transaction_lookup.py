@@ -23,7 +23,7 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 __all__ = ["from_blocks", "from_index", "judged", "outcomes_in"]
 
 _UNREMEMBERED: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
-"""Codes in a block that say nothing of what became of the transaction elsewhere."""
+"""Receipt codes that do not show whether the transaction was executed in another block."""
 _MAX_LOOKUPS: Final = 4_096
 _INDEX_WITHIN_S: Final = 5.0
 _Receipt: TypeAlias = tuple[bytes, int, int, int]
@@ -118,7 +118,7 @@ async def outcomes_in(client: Questions, height: int, wanted: Collection[bytes])
 async def _in_batches(
     client: Questions, block: Block, codes: bytes, wanted: Collection[bytes]
 ) -> AsyncGenerator[_Receipt, None]:
-    """The receipts of those that are wanted, found in the batches of a block."""
+    """Return the receipts of the wanted transactions by searching a block's batches."""
     at = 0
     for digest in block.digests:
         data, limits = await client.batch(digest), limits_of(client.genesis.parameters)
@@ -136,7 +136,7 @@ async def _in_batches(
 
 
 async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt, None]:
-    """The same, as the node finds them by their identifiers."""
+    """Like ``_in_batches``, but let the node find the transactions by their identifiers."""
     for start in range(0, len(wanted), _MAX_LOOKUPS):
         first = 0
         while True:
@@ -155,7 +155,7 @@ async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> A
 async def _with_rules(
     client: Questions, found: Mapping[bytes, Outcome], refused: Sequence[tuple[int, bytes]]
 ) -> dict[bytes, Outcome]:
-    """The refused ones with the names of the rules, which no block has, as far as the ledger remembers them."""
+    """Add the rule names to refused outcomes. Blocks lack them, so this works only while the state has them."""
     named: dict[bytes, Outcome] = {}
     for start in range(0, len(refused), _MAX_LOOKUPS):
         part = refused[start : start + _MAX_LOOKUPS]

@@ -77,7 +77,7 @@ def _offset(zone: ZoneInfo, moment: datetime) -> int:
 
 
 def _change_between(zone: ZoneInfo, before: datetime, after: datetime, present: int) -> datetime:
-    """The first second with another offset than the present one, which ``before`` still has."""
+    """Return the first second after ``before`` at which the zone's offset has changed."""
     before, after = before.replace(microsecond=0), after.replace(microsecond=0)
     while after - before > _SECOND:
         middle = before + timedelta(seconds=int((after - before).total_seconds()) // 2)

@@ -29,7 +29,7 @@ from p2pledger.primitives.responses.confidential import NoteLine, Notes, PoolLin
 
 _ATTEMPTS: Final = 3
 _NOTES_AT_ONCE: Final = 61
-"""With the rows of the pool, its asset and its holding, the 64 rows of one query."""
+"""Notes in one query, which has room for 64 rows including those of the pool, its asset and its holding."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ async def _whole_listing(client: Client, asset: bytes) -> _Listing:
 
 
 def _commitment(line: NoteLine) -> bytes:
-    """Return the commitment of a note's ciphertexts; nothing, which is no point, if they are not valid."""
+    """Return the commitment of a note's ciphertexts, or empty bytes (an invalid point) if they are invalid."""
     is_valid = len(line.note.low) == len(line.note.high) == 96
     is_valid = is_valid and 0 not in core.ristretto_valid(line.note.low + line.note.high)
     return commitment_of(line.note) if is_valid else b""

@@ -86,7 +86,10 @@ class Result(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Begin(Reply):
-    """``former`` are the markers that the payment had, or would have had, under the wallet's other keys."""
+    """The request that starts an attempt at a payment.
+
+    ``former`` are the markers that the payment had, or would have had, under the wallet's other keys.
+    """
 
     asset: AssetName
     marker: Digest
@@ -150,7 +153,7 @@ class Settle(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Meet(Reply):
-    """``terms`` is a hash of both assets and amounts. ``ticket`` is the one that the counterparty is to pay."""
+    """A request to pair a trade. ``terms`` hashes both assets and amounts. The counterparty is to pay ``ticket``."""
 
     seller: Account
     buyer: Account
@@ -182,7 +185,10 @@ class Signatures(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Sign(Reply):
-    """``consent`` is for a leg that this keeper keeps. Another keeper's signatures are among ``signatures``."""
+    """The request that carries a party's signatures for a trade.
+
+    ``consent`` is for a leg that this keeper keeps. Another keeper's signatures are among ``signatures``.
+    """
 
     signatures: _Signatures
     consent: Consent | None
@@ -207,7 +213,7 @@ def consent_message(transaction: Transaction, account: bytes) -> bytes:
 
 
 def read_body(body: bytes) -> Transaction:
-    """Raises PeerFault."""
+    """Decode the body of a transaction. Raises PeerFault."""
     return Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
 
 
@@ -216,7 +222,7 @@ def encode_request(request: Request) -> bytes:
 
 
 def decode_request(payload: bytes) -> Request:
-    """Raises PeerFault."""
+    """Decode a wallet's request. Raises PeerFault."""
     fields = Fields(decode(payload, limit_bytes=MAX_REQUEST_BYTES, what="request"), what="request", count=2)
     if (kind := _REQUESTS.get(fields.text("name", most=32))) is None:
         raise PeerFault("the keeper does not know this request", code="unknown_request")
@@ -230,7 +236,7 @@ def encode_response(response: Reply | P2PLedgerError) -> bytes:
 
 
 def decode_response(payload: bytes, kind: type[_Reply]) -> _Reply:
-    """Raises KeeperRefused, or PeerFault."""
+    """Decode a keeper's response. Raises KeeperRefused or PeerFault."""
     fields = Fields(decode(payload, limit_bytes=MAX_RESPONSE_BYTES, what="response"), what="response", count=2)
     if not fields.integer("status", most=1):
         return _read(kind, fields.value())

@@ -1,7 +1,7 @@
 """Tickets, the secret contents of notes, and the boxes that carry them.
 
-A *ticket* is an account's signed word that a one-time key is its own. The receiver makes it, and the sender builds a
-note for it. The key is derived from the wallet's seed, the account and the ticket's salt, so a wallet stores nothing.
+A *ticket* is an account's signed statement that a one-time key is its own. The receiver makes it, and the sender builds
+a note for it. The key is derived from the wallet's seed, the account and the ticket's salt, so a wallet stores nothing.
 
 A note's *box* has the same size for every account and amount:
 
@@ -92,7 +92,7 @@ class SignedTicket:
 
     @classmethod
     def decode(cls, data: bytes) -> SignedTicket:
-        """Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode a ticket. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         fields = Fields(decode(data, limit_bytes=_MAX_ENCODED_BYTES, what="ticket"), what="ticket", count=6, version=1)
         account, key, salt, reader = (fields.binary(name, 32) for name in ("account", "key", "salt", "reader"))
         pairs = [Fields(row, what="approval", count=2) for row in fields.array("approvals", most=MAX_APPROVALS)]
@@ -179,7 +179,7 @@ class Contents:
 
     @classmethod
     def decode(cls, data: bytes) -> Contents:
-        """Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode a note's contents. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         fields = Fields(decode(data, limit_bytes=_MAX_ENCODED_BYTES, what="note"), what="note", count=4, version=1)
         ticket = SignedTicket.decode(fields.binary("ticket"))
         return cls(ticket, fields.integer("amount", most=2**64 - 1), fields.binary("secret", 32))
@@ -250,7 +250,7 @@ def read_as_payer(note: NewNote, seed: bytes, inputs: Iterable[bytes]) -> Conten
 
 
 def read_as_viewer(note: NewNote, key: ViewingKey) -> Contents | None:
-    """Return a note's contents to its regulator or keeper. None if the box lies, or is sealed to other keys."""
+    """Return a note's contents to its regulator or keeper. None if the box is inconsistent, or sealed to other keys."""
     return _read(note, 1, key.box_key, key.box_secret) or _read(note, 2, key.box_key, key.box_secret)
 
 
@@ -301,7 +301,7 @@ def _handle_at(key: bytes, keys: PoolKeys | NoteLeg) -> int:
 
 
 def decrypt_amount(note: NewNote, key: ViewingKey, keys: PoolKeys | NoteLeg) -> int:
-    """Return the amount of a settled note from its ciphertexts alone, which works even if its box lies.
+    """Return the amount of a settled note from its ciphertexts alone, which works even if its box is inconsistent.
 
     Raises InvalidInput ``wrong_key``, or ``bad_note`` for a note that the ledger would refuse.
     """

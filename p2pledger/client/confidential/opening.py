@@ -133,7 +133,7 @@ class OpeningFile:
 
     @classmethod
     def decode(cls, data: bytes) -> OpeningFile:
-        """Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode an opening file. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         fields = Fields(decode(data, limit_bytes=MAX_FINALITY_BYTES, what=_KIND), what=_KIND, count=8, version=1)
         if fields.text("kind", most=16) != _KIND:
             raise PeerFault("the file is no opening", code="malformed")

@@ -1,4 +1,4 @@
-"""What a pool's keeper and regulator do with their keys: register them, read the register, and seize notes."""
+"""The keeper's and regulator's side of a pool: registering keys, reading the register, and seizing notes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ from p2pledger.primitives.responses.confidential import NoteLine
 
 @dataclass(frozen=True, slots=True)
 class RegisterEntry:
-    """A note as a reader sees it. ``ticket`` is None if its box lies; ``key`` too if it is sealed to other keys."""
+    """A note as a reader sees it.
+
+    ``ticket`` is None if its box is inconsistent, and ``key`` too if it is sealed to other keys.
+    """
 
     line: NoteLine
     key: ViewingKey | None

@@ -27,7 +27,7 @@ async def all_pools(client: Client) -> tuple[int, dict[bytes, PoolLine]]:
 
 
 def pool_of(pools: dict[bytes, PoolLine], asset: bytes) -> PoolLine:
-    """Raises InvalidInput ``unknown_pool``."""
+    """Return an asset's pool. Raises InvalidInput ``unknown_pool``."""
     if asset not in pools:
         hint = "Its issuer, keeper and regulator switch them on with: p2pledger confidential enable"
         raise InvalidInput(f"{asset_text(asset)} has no confidential holdings", hint=hint, code="unknown_pool")
@@ -82,7 +82,7 @@ class Policies:
         self._rows: dict[bytes, bytes] | None = None
 
     async def of(self, account: bytes) -> Policy:
-        """Raises InvalidInput ``unknown_account`` or ``not_entitled``."""
+        """Return an account's policy. Raises InvalidInput ``unknown_account`` or ``not_entitled``."""
         if self._rows is None:
             try:
                 self._rows = await whole_table(self._client, Table.ACCOUNTS)

@@ -269,7 +269,7 @@ class Wallet:
     # One payment ------------------------------------------------------------------------------------------------------
 
     async def _repeated(self, attempt: Callable[[], Awaitable[_T]], timeout_s: float, once: str, why: str = "") -> _T:
-        """Repeat an attempt while its failure is one that passes."""
+        """Repeat an attempt as long as its failures are transient."""
         is_first = True
         with trio.move_on_after(timeout_s):
             while True:
@@ -387,7 +387,7 @@ class Wallet:
         return TransferNotes(attempt.pool.asset, leg, attempt.expires_ms)
 
     async def _checked_ticket(self, attempt: _Attempt, data: bytes, receiver: bytes) -> SignedTicket:
-        """A keeper could otherwise pass off a ticket of its own."""
+        """Decode a ticket and verify that the receiver signed it, so that a keeper cannot substitute its own."""
         ticket = SignedTicket.decode(data)
         if ticket.account != receiver:
             raise PeerFault("the keeper sent the ticket of another account", code="bad_ticket")

@@ -1,4 +1,4 @@
-"""The light client: trusts the genesis, and checks everything that a node tells (docs/operating/storage.md)."""
+"""The light client: trusts the genesis, and checks everything that a node sends (docs/operating/storage.md)."""
 
 from typing import TYPE_CHECKING
 

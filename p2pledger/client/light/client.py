@@ -1,4 +1,4 @@
-"""A light client keeps the changes of the validators and the newest header that it has seen. Nothing else.
+"""A light client, which stores only the validator-set changes and the newest header that it has seen.
 
     light = LightClient(genesis, "light.state")
     header = await light.sync(client)
@@ -7,7 +7,7 @@
     file = body || first 8 bytes of SHA-256(body)
     body = [1, genesis hash, epoch, [[first epoch, bytes(row of VALIDATORS)], ...], header]
 
-A node can withhold newer blocks, so look at a header's time. It cannot go back behind what this client has seen.
+A node can withhold newer blocks, so look at a header's time. It cannot roll back a height that this client has seen.
 """
 
 from __future__ import annotations
@@ -190,7 +190,7 @@ class LightClient:
 
 
 async def proofs_when_ready(client: Client, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
-    """A node lacks the finalisation of its newest block for some milliseconds now and then."""
+    """Fetch row proofs, retrying for the milliseconds in which a node lacks its newest block's finalisation."""
     for _ in range(_ATTEMPTS):
         try:
             return await client.proofs(rows)

@@ -175,7 +175,7 @@ def source_line(source: bytes, line: int) -> str:
 
 
 def place_text(name: str, source: bytes, line: int) -> str:
-    """Such as ``escrow, line 62: assert msg.sender == buyer``."""
+    """Describe a source line, such as ``escrow, line 62: assert msg.sender == buyer``."""
     text = source_line(source, line)
     return visible(name) + (f", line {line}" if line else "") + (f": {text}" if text else "")
 

@@ -29,7 +29,7 @@ _BASE_TYPES: Final = frozenset(
     | {f"{sign}int{bits}" for sign in ("", "u") for bits in range(8, 257, 8)}
 )
 _CODED_AS: Final = {"string": "bytes", "function": "bytes24"}
-"""A program's string need not be UTF-8."""
+"""Types that are coded as other types. A string is coded as bytes, since it need not be UTF-8."""
 _FIXED: Final = re.compile(r"(u?)fixed([0-9]{1,3})x([1-7]?[1-9]|[1-8]0)")
 _ARRAY: Final = re.compile(r"(.*)\[([1-9][0-9]{0,8})?\]")
 _VYPER_PLACES: Final = 10
@@ -42,7 +42,7 @@ class Parameter:
 
     name: str
     type: str
-    """As it stands in a signature."""
+    """The type as it is written in a signature."""
     coded_as: str
     """The type with integers for fixed-point numbers, and bytes for strings."""
     size: int = 32
@@ -88,7 +88,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """The empty interface is that of a program without a published ABI."""
+    """A program's ABI. It is empty for a program without a published one."""
 
     constructor: Entry = Entry(CONSTRUCTOR)
     functions: tuple[Entry, ...] = ()
@@ -207,7 +207,7 @@ def _entry(given: dict[str, Any]) -> Entry:
 
 
 def _parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...]:
-    """A name loses its last underscore, which only sets a parameter apart from an immutable."""
+    """Parse ABI parameters. A trailing underscore, which only distinguishes a name from an immutable, is dropped."""
     names = [_matching(_NAME, each.get("name") or f"arg{at}") for at, each in enumerate(given)]
     if len({name.removesuffix("_") for name in names}) == len(names):
         names = [name.removesuffix("_") or name for name in names]

@@ -1,4 +1,4 @@
-"""Converts between a program's values and those of people.
+"""Converts between a program's ABI values and the values that users read and write.
 
     in the program                 people write                            and get
     address                        a party's name, or an account           the name, else 0x and the address
@@ -432,7 +432,7 @@ def _bits(flags: tuple[str, ...], given: Any) -> int:
 
 
 def _checked_address(digits: str) -> bytes:
-    """An address in mixed case carries a checksum (EIP-55)."""
+    """Parse an address, and verify its checksum if it is in mixed case (EIP-55)."""
     digest = core.keccak256(digits.lower().encode()).hex()
     checked = "".join(each.upper() if at >= "8" else each for each, at in zip(digits.lower(), digest, strict=False))
     if len(digits) == 2 * ADDRESS_BYTES and digits not in (digits.lower(), digits.upper(), checked):

@@ -58,7 +58,7 @@ def _separate_uses_of_arguments() -> None:
 
 
 def _describe_flags_and_limits() -> None:
-    """The standard ABI has neither the members of a flag nor the greatest length of a dynamic value."""
+    """Add flag members and the maximum lengths of dynamic values, which the standard ABI lacks."""
     types = import_module("vyper.semantics.types")
 
     def extend(kind: Any, more: Callable[[Any, dict[str, Any]], dict[str, Any]]) -> None:

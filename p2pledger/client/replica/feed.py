@@ -49,7 +49,7 @@ _PAUSE_S: Final = 0.02
 _ATTEMPTS: Final = 10
 _PAGE: Final = 256
 _NO_HEIGHT: Final = 2**62
-"""Asks for the proof alone."""
+"""A height beyond every block, which requests the proof without entries."""
 _MEMORY_BYTES: Final = 4 * 1_048_576
 """A larger backlog goes to the disk."""
 _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")

@@ -51,7 +51,7 @@ async def proved_account(client: Client, light: LightClient, name: str) -> bytes
 
 
 class Link:
-    """``light_file`` keeps the verified validator sets between runs. Raises InvalidInput ``wrong_engine``."""
+    """A replica's connection. ``light_file`` stores verified validator sets. Raises InvalidInput ``wrong_engine``."""
 
     def __init__(self, ledger: Ledger, channel: str, light_file: Path | None, trust_node: bool) -> None:
         self._ledger, self._client, self._channel = ledger, ledger.client, channel
@@ -96,7 +96,7 @@ class Link:
         return transfer
 
     async def append(self, header: bytes, data: bytes, transfers: Sequence[Transfer], timeout_s: float) -> Outcome:
-        """The entry comes first, so a repeat is refused for its key, and not for the money that the first has spent."""
+        """Submit an entry and then its transfers, so that a repeat is refused for its key and not for lack of funds."""
         operations = (AppendEntry(self.author, self.owner, self._channel, data, header), *transfers)
         intent = Intent(operations, self.author, self._keypairs, fee_age_s=_FEE_AGE_S)
         await self._client.carry_out([intent], timeout_s)

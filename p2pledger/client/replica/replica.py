@@ -57,7 +57,7 @@ _SAVE_SHARE: Final = 0.05
 _TIMEOUT_S: Final = 60.0
 _log: Final = logging.getLogger("p2pledger")
 _used_machines: Final = WeakValueDictionary[int, StateMachine]()
-"""By ``id``, because a machine need not be hashable."""
+"""The state machines already in use, by ``id`` because a machine need not be hashable."""
 
 
 class Bridge(Protocol):
@@ -124,7 +124,7 @@ class Replica(Generic[MachineT]):
         """The ledger has confirmed the cursor, so a state from ``start_from`` may replace the saved one."""
         self._advanced = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
-        """By the header of the entry."""
+        """The waiting calls, by the header of their entry."""
         self._barrier = anyio.Lock()
         self._barriers_begun = self._barrier_passed = 0
         self._saved_position = saved_position
@@ -220,7 +220,7 @@ class Replica(Generic[MachineT]):
         self._require_running()
 
     async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result | None:
-        """Only the verified feed confirms an entry. The node's word counts only for a refusal.
+        """Append an entry, and wait until the verified feed confirms it. The node is trusted only about a refusal.
 
         Return None if the key has paid before, and the replica has no result for it.
         """
@@ -268,7 +268,7 @@ class Replica(Generic[MachineT]):
                 await anyio.lowlevel.checkpoint()
 
     async def _publish(self) -> None:
-        """A replica that catches up publishes only its newest digest."""
+        """Keep publishing checkpoint digests. After catching up, publish only the newest."""
         checkpoints, author, position = self._state.checkpoints, self._link.author, 0
 
         def has_news() -> bool:
@@ -292,7 +292,7 @@ class Replica(Generic[MachineT]):
             took_s = await self._save(path)
 
     async def _save(self, path: Path) -> float:
-        """Return the time for which the snapshot occupied the event loop."""
+        """Save a snapshot, and return the time for which it occupied the event loop."""
         position, began_s = self.position, time.perf_counter()
         if position == self._saved_position or not (self._state.is_sound and self._is_confirmed):
             return 0.0
@@ -304,7 +304,10 @@ class Replica(Generic[MachineT]):
 
     @asynccontextmanager
     async def _running(self, path: Path | None, settings: Settings, deadline_s: float) -> AsyncIterator[None]:
-        """A failure of a task cancels the block, so that nobody reads a wrong state. No error is wrapped in a group."""
+        """Run the replica's tasks.
+
+        A failure cancels the block, so that nobody reads a wrong state. No error is wrapped in a group.
+        """
 
         async def guarded(work: Callable[[], Awaitable[None]]) -> None:
             try:
@@ -383,7 +386,7 @@ def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
 
 
 def _claim(machine: StateMachine) -> None:
-    """A replica begins with the first entry, so a machine that another has used would apply entries twice."""
+    """Validate a state machine. Refuse one that another replica has used, since it would apply entries twice."""
     for name in ("apply", "snapshot", "restore"):
         if not callable(getattr(machine, name, None)):
             raise InvalidInput(f"the state machine has no method {name}", code="usage")

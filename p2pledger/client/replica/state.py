@@ -77,7 +77,10 @@ def fingerprint_of(data: bytes, transfers: Sequence[Transfer]) -> bytes:
 
 
 class ReplicaState:
-    """``identity`` names the network and the channel. A digest is taken every ``checkpoint_every`` positions."""
+    """A state machine with its cursor, results and checkpoints.
+
+    ``identity`` names the network and the channel. A digest is taken every ``checkpoint_every`` positions.
+    """
 
     def __init__(self, machine: StateMachine, identity: bytes, checkpoint_every: int) -> None:
         self._machine, self._identity, self._checkpoint_every = machine, identity, checkpoint_every
@@ -89,7 +92,7 @@ class ReplicaState:
         self._last_applied = 0
         """The position of the last entry that reached the machine."""
         self._results: dict[bytes, dict[bytes, Result]] = {}
-        """By author and header, the oldest first."""
+        """The remembered results, by author and header, the oldest first."""
 
     def result_of(self, author: bytes, header: bytes) -> Result | None:
         return self._results.get(author, {}).get(header)
@@ -166,7 +169,10 @@ class ReplicaState:
         return body + sha256(body).digest()
 
     def position_in(self, exported: bytes) -> int:
-        """Raise PeerFault for damaged bytes, and BadConfiguration for those of another channel or release."""
+        """Return the position of an exported snapshot.
+
+        Raises PeerFault for damaged bytes, and BadConfiguration for those of another channel or release.
+        """
         return int(self._opened(exported)[1][0][1])
 
     def restore(self, exported: bytes) -> None:

@@ -28,7 +28,7 @@ def schema_of(columns: Sequence[Column]) -> pyarrow.Schema:
 
 
 def batch_of(columns: Sequence[Column], rows: Sequence[Row]) -> pyarrow.RecordBatch:
-    """At least one row."""
+    """Convert rows, of which there must be at least one, to an Arrow batch."""
     arrays = [_array(column.kind, values) for column, values in zip(columns, zip(*rows, strict=True), strict=True)]
     return pyarrow.record_batch(arrays, schema=schema_of(columns))
 
@@ -47,7 +47,7 @@ def values_of(batch: pyarrow.RecordBatch) -> Iterator[tuple[Any, ...]]:
 def write_parquet(
     file: IO[bytes], columns: Sequence[Column], pages: Iterable[Sequence[Row]], notes: Mapping[str, str]
 ) -> None:
-    """A row group for each page. ``notes`` become the file's metadata."""
+    """Write a Parquet file with a row group for each page. ``notes`` become the file's metadata."""
     with pyarrow.parquet.ParquetWriter(file, schema_of(columns).with_metadata(notes), compression="zstd") as writer:
         for page in pages:
             writer.write_batch(batch_of(columns, page))

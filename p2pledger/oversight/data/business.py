@@ -244,7 +244,7 @@ class _Block:
         return f"{price:f}" if price < 10**20 else None
 
     def _reference(self, found: Found | None, account: bytes) -> str | None:
-        """The reference of a matched instruction is its own side's business."""
+        """Return one side's reference. In a matched pair, only readers of that side's account get it."""
         if found is None:
             return None
         pair, scope = found.books.row(InstructionRow, found.row.pair) if found.row.pair else None, self._source.scope

@@ -1,4 +1,4 @@
-"""Checks exported files against the table ``ledger``: its blocks give an index, and that must give the files."""
+"""Checks exported files by rebuilding an index from the table ``ledger``, and comparing its rows with theirs."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) 
 
 @contextmanager
 def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
-    """An index of the blocks that ``stored`` wrote, once they have been found right."""
+    """Build an index of the blocks that ``stored`` wrote, after they have been validated."""
     with (
         closing(Finals(scratch, genesis.network_id, _NO_KEY)) as finals,
         closing(Index(scratch / INDEX_FOLDER, genesis.network_id)) as index,

@@ -128,7 +128,7 @@ class DataSet:
         self.destination.delete(f"{_WRITERS}/{self._claim}")
 
     def require_claim(self) -> None:
-        """InvalidInput ``other_writer`` if this run has lost its claim."""
+        """Raise InvalidInput ``other_writer`` if this run has lost its claim."""
         if not self.destination.exists(f"{_WRITERS}/{self._claim}"):
             what = "another export has taken over this data set, or it was deleted"
             raise InvalidInput(what, where=self.destination.name, code="other_writer")

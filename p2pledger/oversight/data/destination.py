@@ -43,7 +43,7 @@ class Destination:
     """Paths are relative to the root and use ``/``. ``name`` is safe to show. Each method raises StoreUnavailable."""
 
     def __init__(self, out: str, filesystem: pyarrow.fs.FileSystem | None = None) -> None:
-        """``out`` is a folder or an ``s3://`` address, or a path in ``filesystem``. InvalidInput ``usage``."""
+        """Open a folder, an ``s3://`` address or a path in ``filesystem``. Raises InvalidInput ``usage``."""
         if filesystem is not None:
             self._files, self._root, self.name = filesystem, out.rstrip("/"), out.rstrip("/")
         elif "://" in out:

@@ -62,10 +62,13 @@ class Finding:
 
 
 class ExceptionsList:
-    """The file; it is made where there is none. StorageFailed where it cannot be read or written."""
+    """The file of exceptions, which is created if missing. Raises StorageFailed if it cannot be read or written."""
 
     def __init__(self, path: Path, network_id: bytes | None = None) -> None:
-        """Without ``network_id`` the file must exist. InvalidInput ``bad_list`` for another kind of file or network."""
+        """Open the file.
+
+        Without ``network_id`` the file must exist. InvalidInput ``bad_list`` for another kind of file or network.
+        """
         self._path = path
         if network_id is None and not path.exists():
             hint = "Run the rules first: p2pledger audit check"
@@ -98,7 +101,7 @@ class ExceptionsList:
         self._file.close()
 
     def record(self, rule: str, sql: str, height: int, found: Iterable[tuple[str, dict[str, Any]]]) -> Counter[str]:
-        """Notes all that a rule found at a height, or nothing. How many of its exceptions have each status then."""
+        """Record a rule's findings at a height atomically. Return the number of its exceptions in each status."""
         with self._writing():
             check = self._file.execute("INSERT INTO checks VALUES (NULL, ?, ?, ?)", (rule, sql, height)).lastrowid
             rows = ((name, rule, json.dumps(row, ensure_ascii=False), height, height, check) for name, row in found)
@@ -125,7 +128,10 @@ class ExceptionsList:
                 yield Finding(name, of, status, json.loads(row), first, last, notes)
 
     def acknowledge(self, identifiers: Iterable[str], said: Acknowledgement) -> int:
-        """All or none; how many. The first digits name an exception. InvalidInput ``unknown_exception``."""
+        """Acknowledge exceptions by prefix, all or none, and return their number.
+
+        Raises InvalidInput ``unknown_exception``.
+        """
         with self._writing():
             found = {self._named(text) for text in identifiers}
             for name in found:

@@ -73,7 +73,7 @@ class Manifest:
 
     @classmethod
     def read(cls, folder: Path) -> Manifest:
-        """InvalidInput ``bad_export`` where it is missing or damaged."""
+        """Read a folder's manifest. Raises InvalidInput ``bad_export`` if it is missing or damaged."""
         path = folder / MANIFEST_FILE
         try:
             found = cls(**parse_json(text_of(read_bounded(path), str(path))))
@@ -168,7 +168,7 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
 
 
 def _up_to_a_finalisation(source: Source) -> Source:
-    """Not every block has one of its own; the next one above proves it, too."""
+    """Extend the selection to the next block with its own finalisation, which proves the earlier blocks too."""
     past, height = source.past, source.selection.last
     while past.genesis.engine == "simplex" and source.heights and (block := past.index.block_at(height)):
         if past.finals.certificate(VoteKind.FINALISE, block):
@@ -178,7 +178,7 @@ def _up_to_a_finalisation(source: Source) -> Source:
 
 
 def _write(source: Source, table: DataTable, parts: list[Part], form: str) -> Iterator[tuple[Part, int | None]]:
-    """Files that follow each other, in one pass over the index."""
+    """Write consecutive files in one pass over the index."""
     rows = table.rows(Source(source.past, replace(source.selection, first=parts[0].first, last=parts[-1].last)))
     ahead = next(rows, None)
 
@@ -197,7 +197,7 @@ def _write(source: Source, table: DataTable, parts: list[Part], form: str) -> It
 
 @contextmanager
 def whole_file(path: Path) -> Iterator[IO[bytes]]:
-    """A file that gets its name only when all of it is on the disk."""
+    """Write a file atomically: it gets its name only when all of it is on disk."""
     partial = path.with_name(f"_{path.name}.partial")
     try:
         with partial.open("wb") as file:
@@ -215,7 +215,7 @@ def whole_file(path: Path) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Without a lock file, which query engines would take for data."""
+    """Lock the folder itself, since query engines would take a lock file for data, and delete partial files."""
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         try:
@@ -231,7 +231,7 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _claim(source: Source, table: DataTable, out: Path) -> None:
-    """Existing files are skipped, so they must match this export."""
+    """Check that the folder's manifest matches this export, since existing files are skipped."""
     selection, folder = source.selection, out / table.name
     wanted = Manifest(
         source.past.genesis.network_id.hex(),

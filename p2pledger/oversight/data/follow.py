@@ -148,7 +148,7 @@ def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:
 
 
 def _locked(folder: Path, destination: Destination) -> DirectoryLock:
-    """The claim in the store cannot tell a running export of this node from one that has crashed. This lock can."""
+    """Take a local lock. Unlike the claim in the store, it tells a running export of this node from a crashed one."""
     folder.mkdir(parents=True, exist_ok=True)
     try:
         return DirectoryLock(folder, "p2pledger report export --follow")

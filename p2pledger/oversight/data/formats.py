@@ -24,7 +24,7 @@ FORMATS: Final = ("parquet", "csv", "jsonl")
 _TEXTS: Final[Mapping[Kind, Callable[[int], str]]] = {Kind.TIME: lru_cache(1_024)(time_text), Kind.DAY: day_text}
 _CELLS: Final[Mapping[Kind, Callable[[Any], str]]] = {Kind.TEXT: text_cell, Kind.FLAG: json.dumps}
 _MOST_LINE: Final = 64 * 2**20
-"""Characters in a line that is read."""
+"""The maximum number of characters in a line that is read."""
 
 
 def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], notes: Mapping[str, str]) -> int:

@@ -16,7 +16,7 @@ from p2pledger.primitives.responses.views import unpack
 
 
 def _shows(source: Source, height: int, *accounts: bytes) -> bool:
-    """A program names no asset, so a filter by asset keeps none of its rows."""
+    """Return whether a program's row is selected and readable. It names no asset, so a filter by asset drops it."""
     may_read = source.scope is None or source.scope.may_read_any(filter(None, accounts))
     return may_read and source.selects(height, (), filter(None, accounts))
 

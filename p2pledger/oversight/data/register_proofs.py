@@ -42,7 +42,7 @@ _MOST_PROOFS: Final = 5
 
 
 def proofs_path(part: Part) -> Path:
-    """In a folder apart, so that query engines find only data beside the register."""
+    """Return the path of a register's proofs. They have their own folder, so that query engines find only data."""
     return part.path.parent.with_name("proofs") / f"{part.path.name}.proof"
 
 
@@ -93,7 +93,7 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
 
 @dataclass(frozen=True, slots=True)
 class _Proved:
-    """Proved rows with the face of a state, so that the ledger's own functions can read them."""
+    """Presents proved rows as a state, so that the ledger's own functions can read them."""
 
     rows: dict[tuple[int, bytes], bytes | None]
 

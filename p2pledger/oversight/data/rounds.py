@@ -43,7 +43,9 @@ _IDENTITY: Final = ("network_id", "schema_version", "asset", "party", "reader")
 
 
 class Rounds:
-    """``filters`` gives the filters and the reader. ``check`` is called for each row, and may raise to end the work.
+    """Exports a data set in rounds.
+
+    ``filters`` gives the filters and the reader. ``check`` is called for each row, and may raise to end the work.
 
     A file ends with the first block after ``file_bytes``. After any error, ``catch_up`` can be called again.
     """
@@ -149,7 +151,7 @@ class Rounds:
             yield from self._file(table, end, may_cut=True)
 
     def _snapshot(self, table: DataTable, end: int) -> Iterator[Written]:
-        """A day's last block is known when the next day has its first one."""
+        """Write a state table's file for the last block of a day, which is known once the next day has a block."""
         height = self._height_of(table)
         if self._description.first <= height < end and self._day(height) < self._day(height + 1):
             path = self._path(table, height, height)
@@ -189,7 +191,7 @@ class Rounds:
             yield Written(table.name, self._path(table, first, last), first, last, count)
 
     def _require_intact(self, height: int) -> None:
-        """An index that was pruned or rebuilt during the read may have omitted rows."""
+        """Raise if the index was pruned or rebuilt during the read, since it may have omitted rows."""
         self._require_chain()
         if max(height, 0) < (base := self._past.index.base):
             raise Pruned(f"the past up to height {base}", base + 1)

@@ -25,7 +25,7 @@ _FORM: Final = 'A rule is a line [its-name], and below it sql = "SELECT ..." (do
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """``key``: the columns by which an exception is known again in a later check; all of them if it is empty."""
+    """An audit rule. ``key`` has the columns that identify an exception across checks; empty means all."""
 
     name: str
     description: str

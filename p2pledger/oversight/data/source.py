@@ -29,7 +29,7 @@ _T = TypeVar("_T")
 
 
 def pages(items: Iterable[_T], size: int = _PAGE) -> Iterator[list[_T]]:
-    """The items, so many at a time."""
+    """Yield the items in pages of a fixed size."""
     rest = iter(items)
     while page := list(islice(rest, size)):
         yield page
@@ -81,7 +81,7 @@ class Source:
         return Block.decode(self.past.finals.block(height)) if height else self.past.genesis.block
 
     def _asset(self, asset: bytes) -> tuple[str, int]:
-        """Its name and its decimals, which never change."""
+        """Return an asset's name and decimals, which never change."""
         data = self.state.get(Table.ASSETS, asset)
         return asset_text(asset), 0 if data is None else Asset.decode(data).decimals
 
@@ -128,7 +128,7 @@ class Owners:
         return _at(self._owners.get(account, ()), height) or account
 
     def name(self, account: bytes, height: int, asset: bytes | None = None) -> str | None:
-        """None where no party owns the account, or the reader may not know which one does."""
+        """Return the name of an account's party; None if it has none, or the reader may not know it."""
         party = self.party(account, height) if account in self._owners else account
         if self._scope and party != account and not self._scope.may_read(account, asset):
             return None

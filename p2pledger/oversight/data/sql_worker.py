@@ -36,7 +36,7 @@ __all__ = ["main"]
 
 _PAGE: Final = 2_048
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
-"""Only gives a refusal its name: there is nothing that could be written to."""
+"""Recognises writing statements, only to explain their refusal. The worker has nothing writable."""
 _MISREAD: Final = re.compile(r"\b(UHUGEINT|BIGNUM|BIT)\b(?=[\[,)]|$)")
 _READ_ONLY: Final = "Give one SELECT. 'p2pledger report sql' without a query lists the tables"
 
@@ -54,7 +54,7 @@ class _Stream:
         self._kept: list[tuple[int, int, int]] = []
         """The offset, stored size and uncompressed size of each batch."""
         self.failure: Exception | None = None
-        """Why it broke off. DuckDB would hand on only the text."""
+        """The error that ended the stream. DuckDB would pass on only its text."""
 
     def __arrow_c_schema__(self) -> object:
         return self._schema.__arrow_c_schema__()
@@ -111,7 +111,7 @@ class _Engine:
             self._database.execute(f"SET {setting}")
 
     def run(self, sql: str) -> dict[str, Any]:
-        """Writes the result; its columns and the number of its rows."""
+        """Run a query and write its result. Return the columns and the number of rows."""
         try:
             self._require_reading(sql)
             return self._write(_without_misread_types(self._database.sql(sql)).to_arrow_reader(_PAGE))
@@ -229,7 +229,7 @@ def _fields(error: Exception) -> dict[str, str]:
 
 
 def _end_with_parent(scratch: Path) -> None:
-    """A parent that was killed enforces no limit any more."""
+    """Exit when the parent process ends, since nothing would enforce the query's limits afterwards."""
     watch = select.poll()
     watch.register(sys.stdin, select.POLLHUP)
     watch.poll()

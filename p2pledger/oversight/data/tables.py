@@ -58,7 +58,10 @@ _Instructed: TypeAlias = tuple[int, bytes, InstructionRow]
 
 @dataclass(frozen=True, slots=True)
 class DataTable:
-    """``read`` yields the height and the columns of ``own``. ``page``: rows that may be in memory at once."""
+    """The definition of a table.
+
+    ``read`` yields the height and the columns of ``own``. ``page``: rows that may be in memory at once.
+    """
 
     name: str
     row: str
@@ -85,7 +88,7 @@ class DataTable:
 
 
 def table_named(name: str) -> DataTable:
-    """InvalidInput ``unknown_table``, with the nearest name."""
+    """Return a table by name. Raises InvalidInput ``unknown_table``, suggesting the nearest name."""
     if name not in TABLES:
         raise InvalidInput(f"there is no table {name!r}", hint=suggestion(name, list(TABLES)), code="unknown_table")
     return TABLES[name]

@@ -28,7 +28,7 @@ __all__ = ["Fail", "FailGroup", "fails", "grouped"]
 
 _AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
 _NO_CAUSES: Final = (IsoReason.CANI, IsoReason.CYCL, IsoReason.FUTU, IsoReason.NONE)
-"""A wish to cancel or a released hold overwrites the reason of a fail. Its first reason counts then."""
+"""Reasons, such as a cancellation request, that overwrite a fail's cause. Its first reason is reported instead."""
 _OLDEST: Final = "over 10 days"
 _GROUPINGS: Final = ("total", "party", "reason", "age")
 
@@ -92,7 +92,7 @@ def fails(past: Past, read: Reading, after: int | None = None) -> tuple[Fail, ..
 
 
 def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fail]:
-    """``read``: a state in which it is failing."""
+    """Yield a fail's lines, one for each money. ``read`` is a state in which the instruction is failing."""
     books = read.books
     row = require_instruction(books, key)
     standing, calendar = Standing(read, key, row), require_calendar(books, row.calendar)

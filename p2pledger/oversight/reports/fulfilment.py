@@ -80,7 +80,10 @@ class _Rest(NamedTuple):
 
 
 class _Side(NamedTuple):
-    """``positions``: those of its legs in the whole. ``found`` is None if it retired before the index begins."""
+    """An allocation or a novated side of a trade.
+
+    ``positions``: those of its legs in the whole. ``found`` is None if it retired before the index begins.
+    """
 
     account: bytes
     positions: list[int]

@@ -111,7 +111,7 @@ class Instructions:
             size = min(2 * size, _MAX_WINDOW_BLOCKS) if is_small else max(1, size // 2)
 
     def _check_time(self) -> None:
-        """A state with a time limit ends a long search when it is read."""
+        """Read one row, so that a state with a time limit can abort a long search."""
         self._read.version.get(InstructionRow.table, bytes(32))
 
     def _changes(self, first: int, last: int) -> Iterator[tuple[int, list[Change]]]:
@@ -180,7 +180,7 @@ class Instructions:
         return min(filter(None, (self._first_settled(piece, height) for piece in pieces)), default=0)
 
     def _created(self, found: Found) -> int:
-        """A piece inherits the entry of its whole, so its own first height is that one or a later one."""
+        """Return an instruction's height of creation. A piece may be newer than the entry height that it inherits."""
         lowest = max(found.row.entry.height or found.height, self._base)
 
         def exists(books: Books) -> bool:

@@ -27,7 +27,7 @@ _NORMAL_QUANTILE_99: Final = 2.33
 
 
 class Trade(NamedTuple):
-    """``minute`` counts from midnight. ``cash`` pays for the whole quantity, in smallest units."""
+    """A trade of the day. ``minute`` counts from midnight. ``cash`` pays for the whole quantity, in smallest units."""
 
     minute: int
     seller: bytes
@@ -127,7 +127,10 @@ def funding_for(batches: Iterable[Iterable[Trade]]) -> dict[Position, int]:
 
 
 def figures_of(ended: Sequence[Ended], money: bytes, credit: Credit) -> Figures:
-    """Trades in another money count as trades, and are in no amount. At least one in this money has settled."""
+    """Compute a day's figures in one money, in which at least one trade must have settled.
+
+    Trades in another money are counted, but add to no amount.
+    """
     waits_ms = sorted(each.ended_ms - each.entered_ms for each in ended if each.is_settled)
     median_ms = waits_ms[len(waits_ms) // 2]
     valued = [each for each in ended if each.trade.money == money]

@@ -43,6 +43,9 @@ class Timeline:
         return data is not None and test(InstructionRow.decode(data))
 
     def _first(self, test: Callable[[InstructionRow], bool], until: int) -> int:
-        """Events before the start of the index count at its base height, which is in no period."""
+        """Return the first height at which a test holds.
+
+        Events before the start of the index count at its base height, which is in no period.
+        """
         lowest = max(self._row.entry.height, self._past.index.base)
         return bisect_left(range(until), True, lowest, key=lambda at: self._holds(test, at))

@@ -1,4 +1,4 @@
-"""From the heights, times and days that users name to the blocks that a report covers."""
+"""Converts the heights, times and dates that users give to the range of blocks that a report covers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from p2pledger.primitives.text.typed_times import read_day, read_time
 __all__ = ["height_of", "period_of", "reading_at"]
 
 _NEAR_HEIGHTS: Final = 1_000_000
-"""A client may ask for the next block, or for one that a lagging index lacks."""
+"""How far beyond the newest block a number is still read as a height, since an index may lag."""
 
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
@@ -26,7 +26,7 @@ def reading_at(past: Past, height: int, scope: Reader) -> Reading:
 
 
 def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
-    """(the height before the period, its last height). Both named ends belong to it; an empty one is open.
+    """Return the height before a period, and its last height. Both ends are inclusive; an empty one is open.
 
     Each is a height, a time or a day. InvalidInput ``bad_time``.
     """
@@ -65,7 +65,7 @@ def read_height(digits: str, newest: int) -> int:
 
 
 def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
-    """(whether it is a time, the last height or millisecond of the period or before it)."""
+    """Parse one end of a period. Return whether it is a time, and the last height or ms in or before the period."""
     text, before = text.strip(), 0 if is_end else 1
     if not text:
         return False, past.index.height if is_end else 0

@@ -53,7 +53,7 @@ __all__ = ["Trade", "trades"]
 _PRICE_DECIMALS: Final = 8
 _MAX_CACHED: Final = 65_536
 _SALE_CAUSES: Final = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE
-"""Other causes may have a detail that a user chose, such as the name of a program."""
+"""The business causes of sales. Other causes may have a user-chosen detail, such as a program's name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ INDICATORS: Final = (5, 25, 64, 65)
 DECIMALS: Final = {30: 17, 33: 13, 35: 5, 38: 5, 46: 17, 51: 13}
 """The decimals of each number. A price is a monetary value, and a quantity counts units."""
 MONEY_DECIMALS: Final = 5
-"""Of a quantity that is a nominal or monetary value."""
+"""The decimals of a quantity that is a nominal or monetary value."""
 NO_PRICE: Final = ("PNDG", "NOAP")
 """The price is pending, or not applicable."""
 _DIGITS: Final = 18

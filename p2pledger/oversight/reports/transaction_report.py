@@ -30,7 +30,7 @@ __all__ = ["FIELDS", "ReportField", "ReportedTrade", "transaction_report"]
 
 @dataclass(frozen=True, slots=True)
 class ReportField:
-    """A field of RTS 22. ``known`` is yes, partly or no; ``note`` says from where, or why not."""
+    """A field of RTS 22. ``known`` is yes, partly or no; ``note`` gives its source, or why the ledger lacks it."""
 
     number: int
     name: str
@@ -149,12 +149,12 @@ FIELDS: Final = tuple(ReportField(number, *field) for number, field in enumerate
 
 
 def is_debt(trade: Trade, cfi: str) -> bool | None:
-    """By the CFI code, else by the category letter that Chinese ISINs have after their country. None: unknown."""
+    """Whether a security is debt, by its CFI code or else a Chinese ISIN's category letter. None if unknown."""
     return cfi.startswith("D") if cfi else {b"CND": True, b"CNE": False}.get(trade.security[:3])
 
 
 def is_listed(venue: str) -> bool:
-    """By field 36, where XOFF is a listed instrument traded off venue and XXXX an unlisted one."""
+    """Whether it is listed, by field 36: XOFF is a listed instrument traded off venue, and XXXX an unlisted one."""
     return venue not in ("", "XXXX")
 
 

@@ -43,7 +43,7 @@ _PERSONS: Final = (7, 12, 16, 21)
 """A natural person in one of these needs names and a date of birth in the next fields."""
 _CURRENCY_OF: Final = {38: 39, 51: 52}
 _PRICES: Final = (33, 51)
-"""They often have three decimals, so 99.125 is taken as it is written."""
+"""The price fields. They often have three decimals, so 99.125 is not treated as ambiguous."""
 _EXCLUDE: Final = 0
 """Stands for the column ``exclude`` among the numbers of fields."""
 _OF_LEDGER: Final = {
@@ -61,7 +61,9 @@ INDICATOR_COLUMNS: Final = tuple(_COLUMNS[number - 1] for number in INDICATORS)
 
 @dataclass(frozen=True, slots=True)
 class Supplement:
-    """``rows``: the values by field number, under the key of their row. ``used``: the keys that have met a trade.
+    """A firm's additions to a transaction report.
+
+    ``rows``: the values by field number, under the key of their row. ``used``: the keys that have met a trade.
 
     ``not_debt``: field 2 of the trades whose field 35 was given and left out. ``places``: each row's file and line.
     """
@@ -73,7 +75,7 @@ class Supplement:
 
     @classmethod
     def read(cls, text: str, where: str) -> Supplement:
-        """InvalidInput ``bad_table`` names the line and the column of a fault."""
+        """Read a supplement. Raises InvalidInput ``bad_table``, naming the line and the column."""
         table = Table(text, where, ("trade",), wrong=_WRONG, allows_empty=True, words=NO_PRICE)
         numbers: dict[str, int] = {}
         for name in table.header():

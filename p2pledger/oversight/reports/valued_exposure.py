@@ -49,7 +49,10 @@ class GroupMember:
 
 @dataclass(frozen=True, slots=True)
 class ValuedReport:
-    """``lines`` are between groups, and ``inside`` between the parties of one group; both have the largest first."""
+    """The valued exposures.
+
+    ``lines`` are between groups, and ``inside`` between the parties of one group; both have the largest first.
+    """
 
     money: bytes
     grouping: str

@@ -46,9 +46,9 @@ class Branch:
     is_certified: bool
     """Whether a quorum has signed that its last block is final. (Simplex.)"""
     goes_on: bool = False
-    """By the fork rule. Under pow that is not worked out here."""
+    """Whether the fork rule selects this branch. It is not computed under pow."""
     stake: int = 0
-    """What its producers had staked at the fork, without those that changed to the other branch. (Proof of stake.)"""
+    """The stake of its producers at the fork, except those that moved to the other branch. (Proof of stake.)"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,13 +97,13 @@ class Divergence:
 
 @dataclass(slots=True)
 class _Side:
-    """What is gathered of one branch."""
+    """The data collected about one branch."""
 
     branch: Branch
     last: Step
     codes: dict[bytes, int]
     statements: dict[tuple[object, ...], list[bytes]]
-    """By signer and occasion: only statements under the same key can contradict each other."""
+    """The signed statements by signer and occasion. Only those under the same key can conflict."""
     slots: dict[bytes, tuple[int, int]]
     """The first and last slot in which each stake made a block."""
     books: Books = field(init=False)
@@ -113,7 +113,7 @@ class _Side:
 
 
 def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
-    """PeerFault names the store whose chain is not valid. InvalidInput ``pruned`` if the fork cannot be located."""
+    """Compare two stores. Raises PeerFault naming an invalid one, or InvalidInput ``pruned`` if the fork is pruned."""
     paths = one, other
     with ExitStack() as stack:
         stores = []
@@ -197,7 +197,7 @@ def _side(genesis: Genesis, path: Path, store: Store, first: Step, rest: Iterabl
 
 
 def _stake(side: _Side, other: _Side, first: Step) -> int:
-    """Amounts are read at the fork, because money that is staked again on a branch would count twice."""
+    """Return the stake behind a branch, read at the fork so that money staked again does not count twice."""
     return sum(
         row.amount
         for name, (_, last_slot) in side.slots.items()
@@ -207,7 +207,7 @@ def _stake(side: _Side, other: _Side, first: Step) -> int:
 
 
 def _chosen(engine: str, sides: list[_Side]) -> _Side | None:
-    """Rule 5 of docs/operating/forks.md."""
+    """Return the branch that continues, by the fork rule of docs/operating/forks.md; None if that is undecided."""
     by_id = sorted(sides, key=lambda side: side.branch.first_block)
     if engine == "simplex":
         # Anybody can write blocks without a certificate into a store.
@@ -240,7 +240,7 @@ def _transactions(sides: list[_Side]) -> Iterator[TradeLine]:
 
 
 def _instructions(sides: list[_Side]) -> Iterator[TradeLine]:
-    """They settle in scheduled tasks, so no transaction shows it."""
+    """Yield the instructions that settled on one branch only. Scheduled tasks settle them without a transaction."""
     for key in _differing(sides, Table.INSTRUCTIONS):
         rows = [side.books.row(InstructionRow, key) for side in sides]
         settled = [row for row in rows if row is not None and row.settlement is Settlement.SETTLED]

@@ -27,7 +27,7 @@ _MAX_HEADERS: Final = 1_000
 
 
 def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof:
-    """As ``export_finality``, from the directory of a node that may be running. Nothing in it changes."""
+    """Like ``export_finality``, from the directory of a node that may be running. It only reads."""
     with suppress(P2PLedgerError):  # The full check below names the cause.
         if (proof := _recorded(genesis, folder, node_key, height)) is not None:
             check_finality(proof.encode(), genesis.hash)

@@ -17,14 +17,14 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 _DAY_S: Final = 86_400
 _WINDOW_S: Final = 7 * _DAY_S
-"""A whole week, so that nights and weekends weigh as they do."""
+"""The period over which growth is measured: a whole week, so that it includes nights and weekends."""
 _MIN_SPAN_S: Final = 1_800
 _RECENT_S: Final = 2 * 3_600
 """Age up to which a node's own report of its free memory counts."""
 _MIN_DAYS: Final = 30
 _MIN_FREE_SHARE: Final = 0.1
 _SNAPSHOT_FILES: Final = 3
-"""Two are kept while the next is written. Each is smaller than the state in memory."""
+"""The snapshot files on disk at once: two kept, and one being written. Each is smaller than the state in memory."""
 _MEMORY_ADVICE: Final = "add memory, or have the members vote for a shorter retention_days"
 _DISK_ADVICE: Final = "add disk space, or prune with keep_blocks ('p2pledger node storage prune')"
 
@@ -69,7 +69,7 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
 
 
 def node_folders(directory: Path) -> list[Path]:
-    """Of a node, an institution or a cluster."""
+    """Return the node directories in the directory of a node, an institution or a cluster."""
     patterns = (CONFIG_FILE, f"node/{CONFIG_FILE}", f"nodes/*/{CONFIG_FILE}")
     return sorted(path.parent for pattern in patterns for path in directory.glob(pattern))
 

@@ -69,7 +69,7 @@ def _topology(manifest: Path) -> Topology:
 
 
 async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]:
-    """The validators that count, and where they are from."""
+    """Return the validators to check, and a description of their source."""
     if genesis.engine not in ("simplex", "poa"):
         return genesis.validator_set, f"the validators of the genesis; under {genesis.engine} others may write blocks"
     try:

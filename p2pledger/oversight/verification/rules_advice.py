@@ -30,7 +30,7 @@ RISKS: Final = {
     Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
     Gate.PROGRAM_NEEDS_ARE_CHECKED: "A program can take money although it needs a missing feature to pay it out.",
 }
-"""What a network risks without a gate, the gravest first."""
+"""The risk that a network runs without each gate, the gravest first."""
 
 
 def rules_check(directory: Path | None) -> dict[str, Any] | None:

@@ -39,7 +39,7 @@ _SIGNED_BY_VOTES = "simplex"
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One final block that is right, the outcome of its parent, and its own."""
+    """A validated final block, with its parent's outcome and its own."""
 
     block: Block
     before: Outcome
@@ -49,14 +49,14 @@ class Step:
 
 
 def genesis_step(genesis: Genesis) -> Step:
-    """The block that nobody made."""
+    """Return the step of the genesis block."""
     version = genesis_state(genesis)
     outcome = Outcome(version, b"", b"", version.root(), core.merkle_root([]))
     return Step(genesis.block, outcome, outcome, None)
 
 
 def _anchor_step(genesis: Genesis, store: Store) -> Step:
-    """The snapshot that a pruned store stands on. The blocks below it are checked by their hashes."""
+    """Return the step of the snapshot at which a pruned store begins. Earlier blocks are checked by their hashes."""
     height = store.anchor_height
     if height == store.final_height:
         hint = "Let the node run until it has fetched the next block"
@@ -116,9 +116,9 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
 
 
 def closing_of(genesis: Genesis, store: Store, last: Step) -> tuple[tuple[Block, ...], Certificate] | None:
-    """What makes a boundary block final where it has no finalisation of its own: closing blocks and the last one's.
+    """Return the closing blocks and their finalisation, which prove a boundary block that has none of its own.
 
-    PeerFault where such a finalisation is stored and not signed by a quorum; None where there is none.
+    Returns None if none is stored. Raises PeerFault if a quorum has not signed it.
     """
     epochs = Epochs(genesis)
     epoch = last.block.header.epoch

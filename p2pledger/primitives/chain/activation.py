@@ -1,7 +1,7 @@
 """Activation: how a quorum of validators puts the next rules version (``versions.py``) into force.
 
 A block's result depends on the rules version in its header (``Header.protocol_version``). Each genesis has
-a first one; those of 8b1b3a8 have version 1. Any change to a result needs a new version. The old ones stay
+a first one; those of the first release have version 1. Any change to a result needs a new version. The old ones stay
 executable: a new node executes its chain from the beginning.
 
 An *activation* names a version, the epoch with whose first block it comes into force, and the approvals of validators.
@@ -29,7 +29,7 @@ _MOST_APPROVALS: Final = 1_024
 
 
 def may_exist(version: int) -> bool:
-    """Whether a block may have this rules version: a known one, or one of a newer program.
+    """Whether a block may have this rules version: a known one, or one of a newer release.
 
     Its header has the same schema in any case. So a node that cannot execute it still sees that a quorum has moved on,
     and stops for that reason, instead of taking everybody else for faulty.
@@ -38,7 +38,7 @@ def may_exist(version: int) -> bool:
 
 
 def rules_message(network_id: bytes, version: int, epoch: int) -> bytes:
-    """What a validator signs who wants this rules version in force from the first block of the epoch on."""
+    """Return the message that a validator signs to activate this rules version from the first block of an epoch."""
     return RULES_TAG + encode((network_id, version, epoch))
 
 
@@ -64,7 +64,7 @@ class ActivateRules(Operation):
 
     @classmethod
     def approved(cls, network_id: bytes, version: int, epoch: int, keypairs: Iterable[Keypair]) -> ActivateRules:
-        """With the approvals of some of the present validators."""
+        """Build the operation with the approvals of these validator keys."""
         message = rules_message(network_id, version, epoch)
         signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
         return cls(version, epoch, tuple(sorted(signed.items())))

@@ -18,7 +18,7 @@ __all__ = ["MAX_BLOCK_BYTES", "MAX_PROOF_BYTES", "PROTOCOL_VERSION", "Block", "H
 PROTOCOL_VERSION: Final = FIRST_RULES
 """The rules version of the genesis; blocks have it until another one comes into force."""
 MAX_BLOCK_BYTES: Final = 65_536
-"""A header, at most max_block_batches digests, a seal."""
+"""The maximum size of an encoded block: a header, up to ``max_block_batches`` digests, and a seal."""
 MAX_PROOF_BYTES: Final = 512
 SEAL_BYTES: Final = 64
 _MAX_DIGESTS: Final = 1_900
@@ -42,7 +42,7 @@ _BLOCK: Final = ("record", _HEADER, ("list", 0, _MAX_DIGESTS, False, _HASH), ("b
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """What validators vote on. Roots are those *after the parent*: a root is certified one block later."""
+    """The block header, on which validators vote. Its roots are the *parent's* results, so they lag by one block."""
 
     network_id: bytes
     epoch: int
@@ -138,7 +138,7 @@ class Block:
 
     @classmethod
     def decode(cls, data: bytes) -> Block:
-        """Raises PeerFault if it is malformed, or ``batches_root`` does not commit to exactly these digests."""
+        """Decode a block. Raises PeerFault if it is malformed, or ``batches_root`` does not match its digests."""
         values = decode(data, limit_bytes=MAX_BLOCK_BYTES, what="block")
         if core.has_shape(values, _BLOCK):
             header, digests, seal = Header(*values[0][1:]), values[1], values[2]
@@ -170,7 +170,7 @@ def _check_digests(header: Header, digests: tuple[bytes, ...]) -> None:
 def genesis_block(
     *, network_id: bytes, genesis_hash: bytes, time_ms: int, validators_hash: bytes, rules: int = FIRST_RULES
 ) -> Block:
-    """The block of height 0, which nobody signs: everybody makes it from the genesis."""
+    """Return the block of height 0. It is unsigned, since every node derives it from the genesis."""
     header = Header(
         network_id=network_id,
         epoch=0,

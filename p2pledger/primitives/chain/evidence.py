@@ -9,12 +9,12 @@ keys keep these promises, across crashes too, and evidence of ``kind`` shows tha
     kind 3, seals   One sealed block in a slot; and the ranges of heights that a key confirms are disjoint, on
                     whatever fork and chain they are.
 
-Why ranges must be disjoint, and not only those on different forks: two headers alone do not show whether one block
-is an ancestor of the other. So an honest producer confirms from one above the greatest height that it has ever
-confirmed, which costs nothing: what lies below is an ancestor of what it confirms now. Only headers whose proof names a
-range (delegates and authorities, ``confirmed_heights``) can be convicted of that.
+Why ranges must be disjoint, and not only those on different forks: two headers alone do not show whether one block is
+an ancestor of the other. So an honest producer confirms from one above the greatest height that it has ever confirmed,
+which costs nothing: the lower blocks are ancestors of the newly confirmed ones. Only headers whose proof names a range
+(delegates and authorities, ``confirmed_heights``) can be convicted of that.
 
-The two statements may come in either order. Kind 2 is not used: what contradicts itself in a proposal is its vote.
+The two statements may come in either order. Kind 2 is not used: conflicting proposals are proved by their votes.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ __all__ = [
 ]
 
 MAX_STATEMENT_BYTES: Final = 1_024
-"""A vote or a sealed header."""
+"""The maximum size of a signed vote or a sealed header."""
 _MAX_EVIDENCE_BYTES: Final = 2 * MAX_STATEMENT_BYTES + 16
 
 
 class EvidenceKind(IntEnum):
-    """What contradicts itself: two votes, or two sealed headers."""
+    """The kind of conflicting statements: two votes, or two sealed headers."""
 
     VOTES = 1
     SEALS = 3
@@ -56,7 +56,7 @@ class EvidenceKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Culprit:
-    """Whom evidence convicts. ``epoch`` and ``view`` are those of the first statement (a slot for seals)."""
+    """The signer that evidence convicts. ``epoch`` and ``view`` (a slot for seals) are from the first statement."""
 
     key: bytes
     epoch: int
@@ -66,7 +66,7 @@ class Culprit:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """Two statements, as they are passed on and kept; whether they convict anybody says ``check``."""
+    """Two signed statements, as they are sent and stored. ``check`` decides whether they prove double signing."""
 
     kind: EvidenceKind
     first: bytes
@@ -74,7 +74,7 @@ class Evidence:
 
     @classmethod
     def of(cls, kind: EvidenceKind, one: bytes, other: bytes) -> Evidence:
-        """With the statements in the order of their bytes: equal contradictions give equal evidence."""
+        """Build evidence with the statements in byte order, so that the same conflict always gives equal evidence."""
         first, second = sorted((one, other))
         return cls(kind, first, second)
 
@@ -83,7 +83,7 @@ class Evidence:
 
     @classmethod
     def decode(cls, data: bytes) -> Evidence:
-        """Raises PeerFault if it is malformed. The statements are not examined."""
+        """Decode evidence. Raises PeerFault if it is malformed. The statements are not examined."""
         values = decode(data, limit_bytes=_MAX_EVIDENCE_BYTES, what="evidence")
         fields = Fields(values, what="evidence", count=4, version=1)
         kind = fields.integer("kind")
@@ -93,18 +93,18 @@ class Evidence:
         return cls(EvidenceKind(kind), first, fields.binary("second", most=MAX_STATEMENT_BYTES))
 
     def check(self, network_id: bytes, validators_of: Callable[[int], Validators | None]) -> Culprit | str:
-        """As ``check_evidence``; ``other_kind`` if the statements are not of the kind that is claimed."""
+        """Like ``check_evidence``, and return ``other_kind`` if the statements are not of the claimed kind."""
         found = check_evidence(self.first, self.second, network_id, validators_of)
         return "other_kind" if isinstance(found, Culprit) and found.kind is not self.kind else found
 
 
 def sealed_header(block: Block) -> bytes:
-    """What a producer has signed with the seal of this block, as a statement."""
+    """Return the statement that a block's producer signed: its header with the seal."""
     return encode((block.header.values(), block.seal))
 
 
 def confirmed_heights(header: Header) -> range:
-    """The heights that a sealed header confirms on its chain: from the first field of its proof up to its own.
+    """Return the heights that a sealed header confirms: from the first field of its proof up to its own height.
 
     Empty where the proof names none (``[confirm_from, ...]`` with one above the own height, or another engine's
     format).
@@ -121,11 +121,11 @@ def confirmed_heights(header: Header) -> range:
 def check_evidence(
     first: bytes, second: bytes, network_id: bytes, validators_of: Callable[[int], Validators | None]
 ) -> Culprit | str:
-    """Whom two statements convict, or the reason (a stable code) why nobody.
+    """Return the signer that two statements convict, or a stable code that says why they convict nobody.
 
     ``validators_of`` gives the validators of an epoch, None where they are not known; it is asked about votes only.
     Whether the key of sealed headers may be punished at all (a delegate's, an authority's; a header's epoch is 0) is
-    for the caller to know. Codes: ``malformed``, ``mixed_kinds``, ``same_statement``, ``wrong_network``,
+    for the caller to decide. Codes: ``malformed``, ``mixed_kinds``, ``same_statement``, ``wrong_network``,
     ``unknown_epoch``, ``unknown_signer``, ``no_contradiction``, ``bad_signature``.
     """
     try:

@@ -65,7 +65,7 @@ ROLES: Final = (
 )
 _MAX_NAME_BYTES: Final = 200
 _MAX_FIRST_NAME_BYTES: Final = 64
-"""Without ``Gate.LONG_GENESIS_NAMES``."""
+"""The maximum length of a name without ``Gate.LONG_GENESIS_NAMES``."""
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _RESTARTED: Final = 3
 """The version of an encoded genesis with restarts."""

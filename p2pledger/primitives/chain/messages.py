@@ -84,20 +84,20 @@ __all__ = [
 
 MAX_MESSAGE_BYTES: Final = 1_048_576
 MAX_SMALL_PAYLOAD_BYTES: Final = 16_384
-"""A payload up to this size is sent whole; of a larger one, pieces."""
+"""A payload up to this size is sent whole, and a larger one in pieces."""
 PIECE_BYTES: Final = 65_536
 MAX_PAYLOAD_BYTES: Final = 256 * PIECE_BYTES
 MAX_PAYLOAD_IDS: Final = 1_024
-"""In one announcement."""
+"""The maximum number of payload ids in one announcement."""
 RELAY_NAME_BYTES: Final = 8
 """A head names a relay by the first bytes of its key."""
 _MAX_BATCH_PIECES: Final = 128
 MAX_ADDRESSES: Final = 256
-"""In one answer."""
+"""The maximum number of addresses in one answer."""
 MAX_WITNESSES: Final = 1_024
-"""In one confirmation."""
+"""The maximum number of other nodes in one ``Confirmation``."""
 Rules: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MOST_RULE_BYTES)]], ...]
-"""(index of a transaction, name of the rule that refused it), by index; only where one was named."""
+"""Pairs of a transaction's index and the name of the rule that refused it, if any, sorted by index."""
 _MAX_DIGESTS: Final = 64
 _MAX_BLOCKS: Final = 1_024
 _MAX_SUBMITTED: Final = 4_096
@@ -188,7 +188,7 @@ class WantCertificates(Message):
 
 @dataclass(frozen=True, slots=True)
 class WantBlocks(Message):
-    """Asks for blocks by id; answered by BlockMessage for those that are there."""
+    """Asks for blocks by id; answered by a BlockMessage for each that the peer has."""
 
     type: ClassVar[int] = 16
     ids: Annotated[tuple[Digest, ...], within(0, _MAX_BLOCKS)]
@@ -196,7 +196,7 @@ class WantBlocks(Message):
 
 @dataclass(frozen=True, slots=True)
 class BlockMessage(Message):
-    """A block: the answer to WantBlocks, and in the chain family an announcement, which nobody has asked for."""
+    """A block: the answer to WantBlocks or, in the chain family, an unsolicited announcement."""
 
     type: ClassVar[int] = 17
     block: bytes
@@ -204,7 +204,7 @@ class BlockMessage(Message):
 
 @dataclass(frozen=True, slots=True)
 class Status(Message):
-    """Where a node stands: sent when a session opens, and when a peer asks for what it should have by now.
+    """A node's position, sent when a session opens and when a peer asks for data that it should already have.
 
     ``head`` is the newest executed block of the chain that the node follows, which need not be final.
     """
@@ -258,7 +258,7 @@ class WantBranch(Message):
 
 @dataclass(frozen=True, slots=True)
 class Branch(Message):
-    """Blocks, each the parent of the one before it; none where the wanted one is not held. (Chain family.)"""
+    """A block and its ancestors, newest first; empty if the peer lacks the requested block. (Chain family.)"""
 
     type: ClassVar[int] = 23
     blocks: Annotated[tuple[bytes, ...], within(0, _MAX_BLOCKS)]
@@ -369,13 +369,13 @@ class Payload(Message):
 
 @dataclass(frozen=True, slots=True)
 class PayloadHead(Message):
-    """Of a large payload what its pieces are to be: its id is the hash of this (``head_id``). The pieces follow."""
+    """Announces a large payload by the hashes of its pieces, which follow. Its id is the head's hash (``head_id``)."""
 
     type: ClassVar[int] = 41
     topic: _Topic
     size_bytes: Annotated[int, within(0, MAX_PAYLOAD_BYTES)]
     pieces: Annotated[bytes, within(0, 32 * (MAX_PAYLOAD_BYTES // PIECE_BYTES))]
-    """32 bytes a piece: the SHA-256 of each."""
+    """The SHA-256 of each piece, 32 bytes each."""
 
     def check(self) -> None:
         is_large = self.size_bytes > MAX_SMALL_PAYLOAD_BYTES
@@ -395,7 +395,7 @@ class Piece(Message):
 
 @dataclass(frozen=True, slots=True)
 class HavePayloads(Message):
-    """These the sender has: who lacks one may want it, and nobody needs to send it here."""
+    """Announces payloads that the sender has: peers may request them, and need not send them to it."""
 
     type: ClassVar[int] = 43
     ids: Annotated[tuple[Digest, ...], within(0, MAX_PAYLOAD_IDS)]
@@ -403,7 +403,7 @@ class HavePayloads(Message):
 
 @dataclass(frozen=True, slots=True)
 class WantPayload(Message):
-    """Asks for a payload that was announced; of a large one from a piece on, 0 for the head too."""
+    """Asks for an announced payload. A large one is sent from the given piece on; 0 includes its head."""
 
     type: ClassVar[int] = 44
     id: Digest
@@ -423,7 +423,7 @@ class MeshLink(Message):
 
 @dataclass(frozen=True, slots=True)
 class WantAddresses(Message):
-    """Asks for addresses of other nodes, and says at which port the asker listens itself; 0 where it does not say."""
+    """Asks for addresses of other nodes, and gives the sender's own listening port, or 0."""
 
     type: ClassVar[int] = 46
     port: Annotated[int, within(0, 65_535)]
@@ -451,7 +451,7 @@ class Submit(Message):
 
 @dataclass(frozen=True, slots=True)
 class Submitted(Message):
-    """One code per transaction: 0 = kept and on its way, otherwise why not. ``retry_after_ms`` goes with *busy*."""
+    """One code per transaction: 0 if accepted, else the reason. ``retry_after_ms`` accompanies *busy*."""
 
     type: ClassVar[int] = 31
     request: int
@@ -515,19 +515,19 @@ class MarkedAnswer(Message):
 
 
 class ProgressStatus(IntEnum):
-    """What is known of a transaction before it is final."""
+    """The status of a transaction before it is final."""
 
     PENDING = 1
     """Executed on the chain that the node follows."""
     REVERTED = 2
     """That chain is no longer followed; the transaction waits for its next chance."""
     CONFIRMED = 3
-    """So many blocks stand above it that the policies of all assets that it touches are met."""
+    """Deep enough in the chain to meet the finality policies of all assets that it touches."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress(Message):
-    """What became of transactions of this client that are not final yet: ids, outcomes and rules as in ``Settled``."""
+    """Progress of this client's transactions that are not final yet: ids, outcomes and rules as in ``Settled``."""
 
     type: ClassVar[int] = 35
     status: ProgressStatus
@@ -543,14 +543,14 @@ class Progress(Message):
 
 @dataclass(frozen=True, slots=True)
 class Follow(Message):
-    """Whether this session wants Progress from now on of what it submits."""
+    """Turns Progress messages on or off for the transactions that this session submits from now on."""
 
     type: ClassVar[int] = 36
     wanted: bool
 
 
 def _check_columns(message: Settled | Progress) -> None:
-    """An outcome for each id; rules by index, each of an outcome that is there."""
+    """Raise PeerFault unless each id has an outcome, and the rules' indexes ascend and are in range."""
     if len(message.ids) % 32 or len(message.codes) * 8 != len(message.ids):
         raise PeerFault(f"the columns of {type(message).__name__} differ in length", code="malformed")
     indexes = [index for index, _ in message.rules]
@@ -619,7 +619,7 @@ def batch_head_id(maker: bytes, head: BatchHead) -> bytes:
 
 @once
 def _shape_of(kind: type[Message]) -> Shape | None:
-    """The shape of the encoded array, where that is all there is to check and the values are the fields."""
+    """Return a message type's shape for fast checking, or None if it needs more checks or conversions."""
     shapes = plain_shapes(kind.form)
     if shapes is None or hasattr(kind, "check"):
         return None

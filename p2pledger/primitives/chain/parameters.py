@@ -25,9 +25,9 @@ WAKE_UP_GAS: Final = 1_000_000
 CALL_WORK: Final = 1_500
 """The work of a call of a program, apart from its gas."""
 SLOTS_PER_BLOCK: Final = 4
-"""Under pos, one of so many slots is won on average."""
+"""Under pos, the average number of slots for each block."""
 BATCH_OVERHEAD_BYTES: Final = 160
-"""What a signed batch holds at most beside its transactions."""
+"""The maximum size of a signed batch without its transactions."""
 FORK_HORIZON: Final = 8_192
 """The number of final blocks within which a chain engine notices a fork. Rules version 5 depends on it."""
 OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
@@ -38,7 +38,7 @@ MAX_RETENTION_DAYS: Final = 3_660
 DEFAULT_WINDOW_DAYS: Final = 30
 MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OPTIONAL_NAMES})
 MOST_BLOCK_BATCHES: Final = 1_900
-"""A block of more digests cannot be decoded (``blocks.py``)."""
+"""The maximum number of batch digests in a block that can be decoded (``blocks.py``)."""
 VOTED_ONLY: Final = frozenset(
     {
         "block_work",
@@ -78,12 +78,12 @@ _BOUNDS: Final = (
     ("voted_powers", 1, "1 is on, and 0 is off"),
     ("accredited_issuers", 1, "1 is on, and 0 is off"),
 )
-"""(parameter, the most that it may be, why)."""
+"""The upper bounds, as (parameter, maximum, reason)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Parameters:
-    """The order of the fields is the order of the identifiers (from 1) in table PARAMETERS and in the genesis."""
+    """A network's parameters. Fields are in the order of their identifiers (from 1) in PARAMETERS and the genesis."""
 
     replay_window: int = 10_000
     """How many heights ahead a transaction may be valid. It is remembered until it expires."""

@@ -29,9 +29,9 @@ __all__ = [
 ]
 
 LAZY_MS: Final = 50
-"""How long records that nothing waits for may be kept back from the disk."""
+"""The longest delay before records that nothing waits for are written to disk."""
 SEAL_KIND: Final = 4
-"""Beside the kinds of votes: the kind of a vote record that holds the promise of a block producer."""
+"""The kind of a vote record that holds a block producer's promise rather than a vote."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord(Record):
-    """An own vote, or a promise (``SEAL_KIND``): durable before it, or the sealed block, is sent.
+    """The node's own vote, or a promise (``SEAL_KIND``). It is durable before the vote or sealed block is sent.
 
-    A node that forgets what it said may contradict it.
+    A node that forgot a vote may contradict it.
     """
 
     epoch: int
@@ -104,7 +104,7 @@ class ReceiptsRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class TurnRecord(Record):
-    """The proof of who validates in an epoch (``ledger/finality.py``). It is never pruned."""
+    """The validator-set proof of an epoch (``ledger/finality.py``). It is never pruned."""
 
     epoch: int
     data: bytes
@@ -119,5 +119,5 @@ class ForgetRecord(Record):
 
 
 def must_be_durable(records: Iterable[Record]) -> bool:
-    """Whether what follows these records must wait until they are durable."""
+    """Return whether later messages must wait until these records are durable."""
     return any(isinstance(record, VoteRecord) for record in records)

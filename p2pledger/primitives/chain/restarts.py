@@ -47,7 +47,7 @@ from p2pledger.primitives.keys import verify
 from p2pledger.primitives.policies import Policy
 
 VIEWS_PER_RESTART: Final = 2**40
-"""Thirty years at a thousand views a second."""
+"""The views reserved for each restart: thirty years at a thousand views a second."""
 MAX_RESTARTS: Final = 256
 MAX_PATH_BLOCKS: Final = 4_096
 _MAX_SEATS: Final = 1_024
@@ -62,7 +62,7 @@ def restart_commitment(genesis_hash: bytes, base_height: int, seats: Validators,
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """``blocks`` are those above the base; the last one is the restart block.
+    """A restart by agreement. ``blocks`` are the blocks above the base; the last one is the restart block.
 
     ``record_hash`` commits to the reports and addresses in the members' file. ``approvals`` are (key, signature).
     """
@@ -142,7 +142,7 @@ class Restart:
 
     @classmethod
     def of(cls, values: object) -> Restart:
-        """Raises PeerFault or BadConfiguration."""
+        """Read a restart from its decoded array. Raises PeerFault or BadConfiguration."""
         fields = Fields(values, what="restart", count=4)
         encoded = fields.binaries("blocks", most=MAX_PATH_BLOCKS + 1)
         if not encoded or max(map(len, encoded)) > MAX_BLOCK_BYTES:

@@ -318,7 +318,7 @@ class SetValidators(Operation):
     def approved(
         cls, network_id: bytes, epoch: int, seats: Iterable[Validator], keypairs: Iterable[Keypair]
     ) -> SetValidators:
-        """With the approvals of some of the present validators."""
+        """Build the operation with the approvals of these validator keys."""
         ordered = tuple(sorted(seats, key=lambda seat: seat.key))
         message = approval_message(network_id, epoch, ordered)
         signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
@@ -326,7 +326,7 @@ class SetValidators(Operation):
 
 
 def approval_message(network_id: bytes, epoch: int, seats: Iterable[Validator]) -> bytes:
-    """What a validator signs who agrees to the seats (ascending by key) of an epoch."""
+    """Return the message that a validator signs to approve an epoch's seats, which ascend by key."""
     return SEATS_TAG + encode((network_id, epoch, tuple(values_of(Validator.form, seat) for seat in seats)))
 
 
@@ -408,7 +408,7 @@ else:
 
 
 def read_operation(values: Value) -> Operation:
-    """The operation of an encoded array. PeerFault where it is none."""
+    """Read an operation from its decoded array. Raises PeerFault if it is invalid."""
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("an operation is not an array that starts with its code", code="malformed")
     kind = _loaded.get(values[0]) or all_operations().get(values[0])
@@ -419,7 +419,7 @@ def read_operation(values: Value) -> Operation:
 
 
 def decode_operation(data: bytes) -> Operation:
-    """The same from the bytes of the array."""
+    """Decode an operation from its bytes. Raises PeerFault if it is invalid."""
     return read_operation(decode(data, limit_bytes=len(data), what="operation"))
 
 

@@ -80,7 +80,7 @@ class Validators:
         return len(self.members)
 
     def signer_of(self, key: bytes) -> int | None:
-        """The index of a key, or None for a stranger."""
+        """Return the index of a key, or None if it is not a validator's."""
         return self._index.get(key)
 
     def leader(self, view: int) -> int:

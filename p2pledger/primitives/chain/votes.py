@@ -22,7 +22,7 @@ _MAX_CERTIFICATE_BYTES: Final = 98_304
 
 
 class VoteKind(IntEnum):
-    """What a vote says of a view: this block, no block, or this block for good."""
+    """The kind of vote in a view: notarise a block, nullify the view, or finalise a block."""
 
     NOTARISE = 1
     NULLIFY = 2
@@ -82,7 +82,7 @@ class Vote:
 
     @classmethod
     def decode(cls, data: bytes) -> Vote:
-        """Raises PeerFault if it is malformed. The signature is not checked here."""
+        """Decode a vote. Raises PeerFault if it is malformed. The signature is not checked here."""
         values = decode(data, limit_bytes=_MAX_VOTE_BYTES, what="vote")
         if core.has_shape(values, _VOTE):
             _, epoch, view, number, block, signer, signature = values
@@ -117,7 +117,7 @@ class Certificate:
 
     @classmethod
     def of(cls, votes: Mapping[int, Vote]) -> Certificate:
-        """From votes by signer that agree on epoch, view, kind and block."""
+        """Build a certificate from votes, by signer, that agree on epoch, view, kind and block."""
         first = next(iter(votes.values()))
         signatures = tuple([(signer, votes[signer].signature) for signer in sorted(votes)])
         return cls(first.epoch, first.view, first.kind, first.block, signatures)
@@ -128,7 +128,10 @@ class Certificate:
 
     @classmethod
     def decode(cls, data: bytes, *, repeats: bool = False) -> Certificate:
-        """Raises PeerFault if it is malformed. Weight and signatures are not checked. ``repeats`` is for tests."""
+        """Decode a certificate.
+
+        Raises PeerFault if it is malformed. Weight and signatures are not checked. ``repeats`` is for tests.
+        """
         values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
         if core.has_shape(values, _CERTIFICATE):
             _, epoch, view, number, block, rows = values

@@ -28,17 +28,17 @@ __all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUD
 DUE_WORK: Final = 400
 """The work of one unit of ``due_per_block``."""
 LEAST_BLOCK_WORK: Final = 250_000
-"""The least that a vote may allow a block: every kind of operation fits."""
+"""The lowest work limit of a block that a vote may set. Every kind of operation fits within it."""
 LEGS_INCLUDED: Final = 16
-"""Legs of the instruction that it names which an operation's own cost covers. The core takes none with more."""
+"""The legs of an instruction that an operation's base cost covers. The core executes none with more."""
 TRANSACTION_WORK: Final = 100
-"""A transaction without its operations."""
+"""The work of a transaction, excluding its operations."""
 DEFAULT_WORK: Final = Operation.work
-"""Of an operation that declares no ``work``."""
+"""The work of an operation that declares no ``work``."""
 MAX_SIMPLE_OPERATIONS: Final = 64
-"""It bounds one surcharge. Both cores have the same number."""
+"""The maximum operations in a simple transaction, which bounds one surcharge. Both cores use this number."""
 MAX_SIMPLE_DEALINGS: Final = 16
-"""The same for instructions and trading orders, whose surcharges are larger."""
+"""The same limit for instructions and trading orders, whose surcharges are larger."""
 SIMPLE_TRANSACTION_WORK: Final = 2
 SIMPLE_OPERATION_WORK: Final = 5
 PERMISSION_WORK: Final = 2
@@ -50,7 +50,7 @@ LEG_WORK: Final = 1_000
 SEARCH_STEP_WORK: Final = 50
 """The surcharge for one step of a long search for an instruction's counterpart."""
 MAX_EFFORT: Final = 128 * MATCH_WORK
-"""Of these three in one transaction. It bounds the surcharge that exceeds a block's budget."""
+"""The limit on the three surcharges above in one transaction. It bounds the excess over a block's budget."""
 
 _PLAIN: Final = frozenset({"transfer", "lock", "release"})
 SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(

@@ -26,7 +26,7 @@ class MajorityBase(IntEnum):
     PRESENT = 0
     """all votes of the ballots, so an abstention counts like a vote against"""
     CAST = 1
-    """the same without abstentions"""
+    """the votes of the ballots, without abstentions"""
     ELIGIBLE = 2
     """all votes at the record date"""
 

@@ -20,11 +20,11 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 MAX_DEALERS: Final = 32
-"""The dealers that one request may name, and the negotiations that one indication or request may have at a time."""
+"""The maximum dealers in one request, and the maximum open negotiations of one indication or request."""
 
 
 def _posting_id(posting: Posting) -> bytes:
-    """The identifier covers all terms, so nobody can replace a quote by a worse one under the same identifier."""
+    """Return a posting's identifier. It covers all terms, so a quote cannot be swapped for a worse one."""
     return object_id(posting.code, posting.by, encode(posting.values()))
 
 

@@ -1,4 +1,4 @@
-"""The buckets of a holding, by name: what a unit is doing. What each means: ``market/holdings/buckets.py``."""
+"""The names of a holding's buckets. ``market/holdings/buckets.py`` explains each."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
 """The calendar of a market: which days are business days, and when on such a day instructions are taken and settled.
 
-Days are counted from 1970-01-01, which was a Thursday. All times of a calendar are local: its offset from UTC stands in
-the operation as minutes plus 1440, so that it is never negative. Where the clocks of a place change, the calendar says
-when and to which offset: the ledger knows no zones by name, so that all nodes agree whatever their machines know.
+Days are counted from 1970-01-01, which was a Thursday. All times of a calendar are local: its offset from UTC is
+encoded in the operation as minutes plus 1440, so that it is never negative. Where the clocks of a place change, the
+calendar says when and to which offset: the ledger knows no zones by name, so that all nodes agree whatever their
+machines know.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ __all__ = [
 ]
 
 AS_ON_OTHER_DAYS: Final = 1_440
-"""``settlement_minute`` of a half-day that names none."""
+"""The ``settlement_minute`` of a half-day that has no settlement time of its own."""
 MOST_OFFSET_CHANGES: Final = 256
-"""Changes of the clock in one calendar: 128 years of summer time."""
+"""The maximum changes of UTC offset in one calendar: 128 years of daylight saving time."""
 
 
 class Lateness(IntEnum):

@@ -17,12 +17,12 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 MAX_CLASSES: Final = 32
 MAX_POOLS: Final = 32
-"""Of one company."""
+"""The maximum number of option pools of one company."""
 MAX_ENTRY_BYTES: Final = 16_384
 MAX_TERMS_BYTES: Final = 1_000
 MAX_DETAILS_BYTES: Final = 12_000
 MAX_IMPORTED: Final = 32
-"""The entries, or holdings, of one operation."""
+"""The maximum number of entries, or holdings, in one import operation."""
 
 Label: TypeAlias = Annotated[str, f.Text("label", 1, 48)]
 """The name of a certificate or a grant within its company, such as ``CS-12``."""
@@ -119,7 +119,7 @@ class SetShareClass(Operation):
     name: Annotated[str, within(1, 100)]
     """The name of the class, such as Series A Preferred."""
     prefix: Annotated[str, within(1, 16)]
-    """What the labels of new certificates begin with, such as CS."""
+    """The prefix of the labels of new certificates, such as CS."""
     authorised: Annotated[int, f.Amount("authorised", of="asset", zero="any")] = 0
     """The limit of its outstanding shares and options together."""
     preferred: bool = False
@@ -131,9 +131,9 @@ class SetShareClass(Operation):
     denominator: Annotated[int, within(1, 2**64 - 1)] = 1
     """The denominator of the conversion ratio."""
     votes_per_share: Annotated[str, within(1, 24)] = "1"
-    """A decimal number, for the record."""
+    """The votes of one share, as a decimal number. It is only recorded."""
     seniority: Annotated[str, within(1, 24)] = "1"
-    """A decimal number, for the record. Higher classes are repaid first."""
+    """The rank in a liquidation, as a decimal number; higher classes are repaid first. It is only recorded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -306,7 +306,7 @@ class AddRecord(Operation):
     label: Label
     """A label that no open record has. For vesting shares, that of their certificate."""
     kind: RecordKind
-    """Its subject."""
+    """The kind of record."""
     holder: Account
     """The investor, or the holder of the certificate."""
     asset: Annotated[AssetName, OPTIONAL] = b""
@@ -361,7 +361,7 @@ class VestRecord(Operation):
     accelerated: Amount = 0
     """Instead of a condition: the shares that vest now."""
     stop: bool = False
-    """Instead of both: whether vesting stops today, because the holder leaves."""
+    """Whether vesting stops today because the holder leaves. Use it instead of a condition or an acceleration."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,7 +382,7 @@ class EndRecord(Operation):
     ending: RecordEnding = RecordEnding.CANCELLATION
     """Why it ends."""
     successors: Annotated[tuple[Label, ...], within(0, 32)] = ()
-    """The certificates that a conversion has given, or the records that a transfer has."""
+    """The certificates that result from a conversion, or the records that result from a transfer."""
     balance: Annotated[str, within(0, 48)] = ""
     """The record of the part that remains with the holder."""
     trigger: Annotated[str, within(0, 100)] = ""

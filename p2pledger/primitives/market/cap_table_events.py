@@ -31,9 +31,9 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, operation_name, within
 
 MAX_CERTIFICATES: Final = 64
-"""The live certificates of one holding, and so the work of one movement. Further shares are consolidated."""
+"""The maximum live certificates of one holding, which bounds a movement's work. Further shares are consolidated."""
 MAX_PAST_CERTIFICATES: Final = 512
-"""The same during an imported history."""
+"""The maximum live certificates of one holding during an imported history."""
 
 _Term: TypeAlias = Annotated[int, within(1, U64_MAX)]
 
@@ -67,7 +67,7 @@ class Company(Operation):
 
 @dataclass(frozen=True, slots=True)
 class NewCertificate:
-    """``balance_of``: the ended certificate whose remainder it is. ``price``: of one share, such as ``0.01 USD``."""
+    """A new certificate. ``balance_of``: the ended one whose remainder it is. ``price``: per share, as ``0.01 USD``."""
 
     label: Label
     asset: AssetName
@@ -134,7 +134,7 @@ def encode_event(event: Event) -> bytes:
 
 
 def decode_event(data: bytes) -> Event:
-    """Raises PeerFault ``malformed`` unless the bytes are an event."""
+    """Decode a journal event. Raises PeerFault ``malformed`` if the bytes are invalid."""
     values = decode(data, limit_bytes=len(data), what="event")
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _KINDS:
         raise PeerFault("an event is not an array that starts with a known code", code="malformed")

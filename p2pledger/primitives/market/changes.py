@@ -94,7 +94,7 @@ class Question(IntEnum):
 
 
 CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
-"""Whoever decides one of these can take over or stop the network. They need a majority, and no operator has them."""
+"""The questions that can take over or stop the network. They need a majority, and no operator may decide them."""
 
 
 class Method(IntEnum):
@@ -215,7 +215,7 @@ class UnseatValidator(Change):
 
 @dataclass(frozen=True, slots=True)
 class SetPermission(Change):
-    """The fields of the operation of this name, without its signer."""
+    """Sets a permission. It has the fields of the operation ``set_permission``, without the signer."""
 
     code = 10
     asks = (Question.PERMISSIONS,)
@@ -415,7 +415,7 @@ _KINDS: Final[tuple[type[Change], ...]] = (
     ForceVotes,
 )
 CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _KINDS}
-"""By code."""
+"""The kinds of change, by code."""
 
 
 def change_name(kind: type[Change]) -> str:
@@ -424,7 +424,7 @@ def change_name(kind: type[Change]) -> str:
 
 
 def decode_change(data: bytes) -> Change:
-    """PeerFault where the bytes are no change."""
+    """Decode a change. Raises PeerFault if the bytes are invalid."""
     values = decode(data, limit_bytes=MOST_CHANGE_BYTES, what="change")
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in CHANGES:
         raise PeerFault("a change is not an array that starts with a known code", code="malformed")

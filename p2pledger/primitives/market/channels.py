@@ -16,7 +16,7 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 MAX_NAME_BYTES: Final = 48
 MAX_DATA_BYTES: Final = 32_768
 MAX_MEMBERS: Final = 32
-"""Of the writers, and of the readers."""
+"""The maximum number of writers of a channel, and separately of its readers."""
 COMMAND_ONCE: Final = b"\xf2"
 """The first byte of a header that is an idempotency key."""
 

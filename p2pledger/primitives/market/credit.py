@@ -20,13 +20,13 @@ class LimitKind(IntEnum):
     """The kind of limit. The numbers are stored in operations and keys, and never change their meaning."""
 
     CREDIT = 0
-    """A broker's credit line: what the account owes in all open trades, less what is set aside for them."""
+    """A broker's credit line. It limits the account's debts in all open trades, less the units set aside for them."""
     VENUE = 1
-    """What the account owes in the open trades of one venue."""
+    """Limits the account's debts in the open trades of one venue."""
     COUNTERPARTY = 2
-    """What the account owes to the grantor in open trades."""
+    """Limits the account's debts to the grantor in open trades."""
     TRUST = 3
-    """What the account itself holds of an issuer's asset, with what its open trades will bring."""
+    """Limits the account's own holding of an issuer's asset, including receipts from open trades."""
 
     @property
     def title(self) -> str:

@@ -31,7 +31,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_LEDGERS: Final = 8
 MAX_LEGS: Final = 16
-"""In one ledger's part."""
+"""The maximum number of legs in one ledger's part of a trade."""
 MAX_TERM_MS: Final = 30 * DAY_MS
 """How far ahead of an earmark its deadline may be."""
 STEP_BYTES: Final = 34
@@ -178,7 +178,7 @@ class RefuseTrade(Operation):
     refusers: _Refusers = ()
     """The refusers of this ledger's part."""
     as_of_ms: TimeMs = 0
-    """The time of this ledger's part."""
+    """The ``as_of_ms`` of this ledger's part."""
     witness: Annotated[Digest, OPTIONAL] = b""
     """A ledger that has earmarked the trade. With proof of that, the refusal counts against no quota."""
     headers: Annotated[tuple[_Header, ...], within(0, 128)] = ()
@@ -307,7 +307,7 @@ class CrossTerms(Formed):
 
     @property
     def digests(self) -> tuple[PartDigest, ...]:
-        """Raises InvalidInput ``bad_trade`` unless the parts are on 2 to 8 different ledgers."""
+        """The parts' digests. Raises InvalidInput ``bad_trade`` unless they are on 2 to 8 different ledgers."""
         if not 2 <= len({part.ledger for part in self.parts}) == len(self.parts) <= MAX_LEDGERS:
             raise InvalidInput(f"a trade has one part on each of 2 to {MAX_LEDGERS} ledgers", code="bad_trade")
         return _in_order(PartDigest(part.ledger, part_digest(*self._shown(part))) for part in self.parts)
@@ -317,7 +317,7 @@ class CrossTerms(Formed):
         return trade_id(self.deadline_ms, self.digests)
 
     def part_on(self, ledger: bytes) -> LedgerPart:
-        """Raises InvalidInput ``wrong_ledger`` if the trade has none."""
+        """Return the trade's part on a ledger. Raises InvalidInput ``wrong_ledger`` if it has none."""
         for part in self.parts:
             if part.ledger == ledger:
                 return part
@@ -337,7 +337,7 @@ class CrossTerms(Formed):
 
     @classmethod
     def decode(cls, data: bytes) -> CrossTerms:
-        """Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode the terms. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         values = decode(data, limit_bytes=_MAX_TERMS_BYTES, what="terms")
         terms: CrossTerms = reader_of(cls)(Fields(values, what="terms", count=4, version=1))
         return terms
@@ -346,5 +346,5 @@ class CrossTerms(Formed):
         return self._salt_of(part), part.legs, part.calendar, part.refusers, part.as_of_ms
 
     def _salt_of(self, part: LedgerPart) -> bytes:
-        """A ledger that knew another's salt could guess that part."""
+        """Derive a separate salt for a part, since a ledger that knew another's salt could guess that part."""
         return tagged_hash(CROSS_SALT_TAG, self.salt + part.ledger)[:16]

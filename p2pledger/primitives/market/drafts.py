@@ -28,11 +28,11 @@ __all__ = [
 
 MOST_DRAFT_OPERATIONS: Final = 32
 MOST_DRAFT_BYTES: Final = 32_768
-"""Of all operations of a draft together."""
+"""The maximum total size of a draft's operations."""
 
 
 def encoded(operations: Iterable[Operation]) -> tuple[bytes, ...]:
-    """Operations as a draft holds them."""
+    """Encode operations as a draft holds them."""
     return tuple([encode(operation.values()) for operation in operations])
 
 

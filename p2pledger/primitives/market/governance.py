@@ -1,6 +1,6 @@
 """Operations of governance: proposals, votes and decrees, and how customers leave an expelled custodian.
 
-What a proposal can change stands in ``changes.py``; the rules are in ``market/governance/``.
+``changes.py`` lists the possible changes; the rules are in ``market/governance/``.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ __all__ = [
 
 MOST_OPTIONS: Final = 8
 MOST_CHANGES: Final = 64
-"""In all options of a proposal together."""
+"""The maximum number of changes in all options of a proposal together."""
 MOST_CHANGE_BYTES: Final = 4_096
 NO_CHANGE: Final = 0
 """The option that every proposal has. The others count from 1."""
@@ -83,7 +83,7 @@ class Propose(Operation):
 
     @property
     def id(self) -> bytes:
-        """Commits to the whole text, so that a vote can count for no other."""
+        """The proposal's identifier. It covers the whole text, so a vote cannot count for another proposal."""
         return tagged_hash(PROPOSAL_TAG, encode(self.values()))
 
 

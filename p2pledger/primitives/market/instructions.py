@@ -1,9 +1,9 @@
-"""Settlement instructions: who gives what to whom, on which day, and what the parties say to it afterwards.
+"""Settlement instructions: their legs and dates, and the operations that affirm, hold, cancel and settle them.
 
-An instruction is a list of legs, each from one deliverer to one receiver. It comes in one operation or in parts;
-whoever signs the first part makes it, and everybody who gives affirms the digest over days and legs in a transaction of
-his own. So an instruction can have far more legs and signers than one transaction holds, and is settled by one
-operation all the same.
+An instruction is a list of legs, each from one deliverer to one receiver. It comes in one operation or in parts; the
+signer of the first part creates it, and each deliverer affirms the digest of dates and legs in its own transaction. So
+an instruction can have far more legs and signers than one transaction holds, and is settled by one operation all the
+same.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ __all__ = [
 ]
 
 MOST_LEGS: Final = 2_048
-"""Legs of one instruction."""
+"""The maximum number of legs in one instruction."""
 _MOST_LEGS_AT_ONCE: Final = 600
-"""Legs in one operation: what a transaction of 64 KiB has room for."""
+"""The maximum number of legs in one operation, so that it fits a transaction of 64 KiB."""
 
 
 class Origin(IntEnum):
@@ -65,7 +65,7 @@ class Leg(Formed):
 
 
 def terms_digest(trade_day: int, settle_day: int, calendar: str) -> bytes:
-    """Where the chain of ``legs_digest`` begins: so who affirms legs affirms the days that they are meant for."""
+    """Return the initial value of ``legs_digest``. It covers the dates, so affirming the legs affirms these too."""
     return tagged_hash(LEGS_TAG, encode((trade_day, settle_day, calendar)))
 
 

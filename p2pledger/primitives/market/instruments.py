@@ -1,4 +1,4 @@
-"""Operations of instruments: what one is, whether it is active, where it trades, and who may hold it.
+"""Operations on instruments: reference data, status, venues and holder rules.
 
 An asset becomes an *instrument* when its depository describes it. Rules, in ``market/conditions/``:
 ``instruments/listing.py`` and ``holders.py``; codes and schemas: docs/reference/operations.md.

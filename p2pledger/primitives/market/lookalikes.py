@@ -36,7 +36,7 @@ _SCRIPTS: Final = (
     *(range(0x0F00, 0x1000), range(0x1000, 0x10A0), range(0x1700, 0x1780), range(0x1780, 0x1800)),
     range(0x3040, 0x3100),
 )
-"""Those whose marks are parts of letters. The last five: Tibetan, Myanmar, the Philippine scripts, Khmer and kana."""
+"""The scripts whose marks are parts of letters. The last five are Tibetan, Myanmar, Philippine, Khmer and kana."""
 _NUKTA: Final = 7
 """The combining class of a dot below, which writers often omit."""
 _SPELLED: Final = 0x80
@@ -92,7 +92,7 @@ LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
         "\N{CHEROKEE LETTER YE}": "b",
     }
 ))  # fmt: skip
-"""What passes for a Latin letter in lower case -> that letter."""
+"""Maps each character that resembles a lower-case Latin letter to that letter."""
 
 
 def name_is_clean(text: str) -> bool:
@@ -105,7 +105,7 @@ def _is_hidden(character: str) -> bool:
 
 
 def skeleton(text: str) -> str:
-    """What is left of a name when everything that people overlook is taken from it; empty where nothing is."""
+    """Return a name without the differences that readers overlook. The result may be empty."""
     folded = _plain(_plain(text).casefold())
     letters = folded.translate(LATIN)
     return "".join(character for character in letters if unicode.category(character)[0] in "LN")
@@ -129,13 +129,13 @@ def _script_of(character: str) -> range | None:
 
 
 def _plain(text: str) -> str:
-    """Without compatibility forms, and without marks."""
+    """Return a text in compatibility decomposition, without combining marks."""
     decomposed = unicode.normalize("NFKD", text)
     return "".join(character for character in decomposed if unicode.category(character)[0] != "M")
 
 
 def skeleton_key(kind: int, text: str) -> bytes:
-    """32 bytes under which table LOOKALIKES knows all names of one kind that look like this one."""
+    """Return the 32-byte key in table LOOKALIKES that all similar names of one kind share."""
     return tagged_hash(LOOKALIKE_TAG, bytes((kind,)) + skeleton(text).encode())
 
 

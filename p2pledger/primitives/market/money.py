@@ -1,4 +1,4 @@
-"""Operations of money: who may make it, what stands behind it, and how it reaches the customer of another bank.
+"""Operations on money: authorising issuers, attesting its backing, and paying customers of other banks.
 
 *Base money* is the central bank's own. *Bank money* is a promise of one bank and an asset of its own: ``CNY@ICBC`` and
 ``CNY@CCB`` are two. Rules, in ``market/``: ``conditions/money.py`` and ``payments/rules.py``; codes and schemas:

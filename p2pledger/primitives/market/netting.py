@@ -1,4 +1,4 @@
-"""Netting: how a market settles, who its members are, what covers their debts, and what happens when one fails.
+"""Operations of netting: a market's settlement mode, its members, their cover, and defaults.
 
 A *market* is the calendar that its instructions name. Rules: ``market/dealings/netting/``;
 docs/market/netting.md.

@@ -1,4 +1,4 @@
-"""Standing offers: "one share for 13,000 in cash", settled at once with whoever takes it."""
+"""Standing offers, such as one share for 13,000 in cash, which settle as soon as they are taken."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Operations of authority: an order over holdings, and the appeal of whom it concerns.
+"""Regulatory orders over holdings, and appeals against them.
 
 Rules: ``orders/rules.py``; codes and schemas: docs/reference/operations.md; what each power does to units in each
 bucket: docs/market/regulatory-orders.md.
 
-A moment named ``until`` or ``expires`` is the last at which something holds; 0 is without end.
+A moment named ``until`` or ``expires`` is inclusive; 0 means no end.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ class Power(IntEnum):
     """The effect of a regulatory order. The numbers are stored, and never change their meaning."""
 
     FREEZE = 0
-    """all units in its scope stay where they are"""
+    """freezes all units in its scope"""
     PARTIAL_FREEZE = 1
-    """a quantity of them does"""
+    """freezes a quantity of the units in its scope"""
     CLAWBACK = 2
-    """takes back what the holder should not have had: rights that others acquired meanwhile go first"""
+    """recovers units that the holder should not have had; rights that others acquired meanwhile take precedence"""
     FORCED_TRANSFER = 3
     """transfers the holder's title with its encumbrances, for example after a judgment, inheritance or insolvency"""
     RELEASE = 4

@@ -1,11 +1,11 @@
-"""Operations of parties: who they are, whose accounts are whose, who may do what, and who vouches for whom.
+"""Operations on parties: registration, account ownership, permissions and claims.
 
 A *party* is an account that has a name and roles. It owns further accounts, which a custodian keeps for it. Permissions
 narrow what roles may do; claims say what is known about a party, by issuers whom the network trusts. Rules, in
 ``market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
 and schemas: docs/reference/operations.md.
 
-Moments named ``until_ms`` are the last at which something holds; 0 is without end.
+Moments named ``until_ms`` are inclusive; 0 means no end.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class Effect(IntEnum):
 
 
 def lei_is_valid(text: str, *, strict: bool = True) -> bool:
-    """ISO 17442: 18 letters and digits, then two check digits by ISO 7064 MOD 97-10 over the expanded digits.
+    """Check an LEI (ISO 17442): 18 letters and digits, then two check digits (ISO 7064 MOD 97-10).
 
     These are 02 to 98; without ``strict`` 00, 01 and 99 count for the 97, 98 and 02 that leave the same remainder.
     """

@@ -32,7 +32,7 @@ VOTE: Final = b"v"
 COMMIT: Final = b"c"
 """The prefix of its statement that a payment (32 bytes) is in its log."""
 SEAL: Final = b"s"
-"""Its statement that the log ends here."""
+"""The statement by which a mintette ends its log."""
 
 _SCHEME_TAG: Final = b"p2pl.ns1"
 _ISSUE_TAG: Final = b"p2pl.ni1"

@@ -28,7 +28,7 @@ MAX_CONDITIONS: Final = 128
 MAX_TRANCHES: Final = 1_500
 """Enough for daily vesting over four years."""
 MAX_TERM: Final = 2**32 - 1
-"""Of a numerator or a denominator."""
+"""The maximum numerator or denominator."""
 LAST_DAY: Final = day_of_text("9999-12-31")
 
 ConditionName: TypeAlias = Annotated[str, f.Text("condition", 1, 64)]
@@ -212,7 +212,7 @@ def months_later(day: int, months: int, day_of_month: int, start_day: int) -> in
 
 
 def instalments(path: Sequence[Step], quantity: int, allocation: Allocation, share: int = 1) -> list[Instalment]:
-    """Return what vests on each day of a path, in order. ``share``: the smallest units of one share."""
+    """Return the quantity that vests on each day of a path, in order. ``share``: the smallest units of one share."""
     tranches = list(_tranches(path))
     scale = lcm(*{each.denominator for _, each in tranches})
     exact = accumulate((each.numerator * (scale // each.denominator) for _, each in tranches), initial=0)

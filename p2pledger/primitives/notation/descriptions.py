@@ -45,7 +45,7 @@ from p2pledger.primitives.text.dates import WEEKDAYS
 __all__ = ["Plain", "defaults_of", "expected", "is_of_times", "meant", "wrong"]
 
 Plain: TypeAlias = Any
-"""str, int, bool, bytes, a sequence of such, or a mapping from names of fields to such."""
+"""A str, int, bool or bytes, a sequence of such values, or a mapping from field names to them."""
 
 _EXAMPLES: Final[Mapping[type[Field], str]] = {
     Day: "2026-12-24",
@@ -61,7 +61,7 @@ def is_of_times(field: Field) -> bool:
 
 
 def _needed(field: Record | Row) -> Form:
-    """The fields without those that have defaults."""
+    """Return the fields that have no default."""
     defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
     return tuple([part for part in field.form if part.name not in defaults])
 

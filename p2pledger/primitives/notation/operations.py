@@ -17,7 +17,7 @@ fields, a list of them in order, or a text: `giver=alice,taker=bob,...` or `alic
 alone are written as such, with blanks inside them and commas between them: `2026-12-24 12:30, 2026-12-31 12:30`; what
 has a default may be missing at their end. A name in double quotes stays whole. Lists and tables may be JSON.
 Where a list has to ascend, it is put in order.
-What comes from a program may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
+A value from Python code may be an integer (of smallest units, milliseconds, days since 1970-01-01), bytes, or true and
 false. Where people may have meant another thing by such a number, ``Names.say`` reports how it was read.
 
 A field that is left out is absent where it may be, else the default of its attribute; one salt serves all fields that
@@ -75,7 +75,7 @@ __all__ = [
 
 
 def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: bytes = b"") -> Operation:
-    """The operation of this name with these fields. ``salt``: 16 bytes for what asks for a salt and gets none."""
+    """Build the named operation from these fields. ``salt`` (16 bytes) fills any salt field that is not given."""
     kind = operation_kind(name)
     try:
         if kind is Stake and isinstance(key := fields.get("key"), str) and (node := names.find_node(key)):
@@ -94,7 +94,7 @@ def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: byt
 
 
 def may_be_left_out(kind: type[Operation], field: Field) -> bool:
-    """Whether ``operation_of`` does without this field of an operation."""
+    """Return whether ``operation_of`` accepts an operation without this field."""
     may_be_empty = isinstance(field, Text | ListOf | Blob) and field.least == 0
     return (
         field.name in defaults_of(kind) or isinstance(field, Salt) or getattr(field, "optional", False) or may_be_empty
@@ -102,7 +102,7 @@ def may_be_left_out(kind: type[Operation], field: Field) -> bool:
 
 
 def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
-    """The assets in whose decimals amounts may be written: what to look up before ``operation_of``."""
+    """Return the assets that the fields name, whose decimals must be looked up before ``operation_of``."""
     found: set[bytes] = set()
 
     def gather(field: Field, plain: Plain) -> None:
@@ -126,12 +126,12 @@ def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
 
 
 def value_of(field: Field, plain: Plain, names: Names, *, asset: bytes = b"") -> Any:
-    """The value of one field. ``asset``: in whose decimals an amount is written; without it, in smallest units."""
+    """Parse one field. An amount is in units of ``asset`` or, without one, in smallest units."""
     return _value_or_quoted(field, plain, names, b"", asset)
 
 
 def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes) -> Any:
-    """A dataclass from its fields. ``around`` is the asset of the record around it."""
+    """Build a dataclass from its fields. ``around`` is the asset of the enclosing record."""
     values = _values(form, given, names, salt, around, defaults_of(kind))
     return kind(**values)
 
@@ -164,7 +164,7 @@ def _values(
 
 
 def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
-    """The asset in which an amount counts: the one it names, else the last before it, else the first after it."""
+    """Return an amount's asset: the field that it names, else the last asset before it, else the first after it."""
     at = form.index(field)
     if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
@@ -217,7 +217,7 @@ def _value_or_quoted(field: Field, plain: Plain, names: Names, salt: bytes, asse
 
 
 def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
-    """The value of a field; every kind of it once."""
+    """Parse the value of a field of any kind: a record, a list or a single value."""
     match field:
         case Record() | Row():
             defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
@@ -296,7 +296,7 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
 
 
 def _times(field: Record | Row, plain: Plain) -> Plain:
-    """The parts of a record of days and times by name, where it is a text with blanks, or a moment of a file."""
+    """Split a record of dates and times into its named parts, given a blank-separated text or a file's timestamp."""
     plain = plain.isoformat(" ") if hasattr(plain, "hour") else written(plain)
     if not isinstance(plain, str) or "," in plain or "=" in plain or plain.lstrip().startswith("{"):
         return plain
@@ -336,12 +336,12 @@ def _order(value: Any) -> Any:
 
 
 def operation_plain(operation: Operation, names: Names) -> dict[str, Plain]:
-    """The fields of an operation as texts, lists and tables: what ``operation_of`` reads back."""
+    """Return an operation's fields as texts, lists and tables, which ``operation_of`` reads back."""
     return form_plain(operation.form, {field.name: getattr(operation, field.name) for field in operation.form}, names)
 
 
 def form_plain(form: Form, values: Mapping[str, Any], names: Names, around: bytes = b"") -> dict[str, Plain]:
-    """The same for any schema. ``around``: the asset of amounts that have none beside them."""
+    """Like ``operation_plain``, for any schema. ``around`` is the asset of amounts without an asset field."""
     return {
         field.name: text_of(field, values[field.name], names, asset=_asset_beside(form, field, values) or around)
         for field in form
@@ -349,7 +349,7 @@ def form_plain(form: Form, values: Mapping[str, Any], names: Names, around: byte
 
 
 def text_of(field: Field, value: Any, names: Names, *, asset: bytes = b"") -> Plain:
-    """A value as people read it: a text; of a list a list, of a record a table."""
+    """Format a value for people: a single value as a text, a list as a list, and a record as a table."""
     match field:
         case ListOf():
             return [text_of(field.item, item, names, asset=asset) for item in value]

@@ -105,7 +105,7 @@ _SWITCH: Final = {"on": True, "off": False, "true": True, "false": False, "yes":
 _UNSEEN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 _UNITS: Final = " units"
 _MOST_DIGITS: Final = 30
-"""Characters of a number, with all that parts its thousands."""
+"""The maximum length of a number, including thousands separators."""
 _POLICY: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.ASCII | re.IGNORECASE)
 
 
@@ -239,7 +239,7 @@ def operation_kind(name: str) -> type[Operation]:
 
 
 def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") -> Any:
-    """The value of a field that is no list and no record; every kind of it once. ``asset``: of which amounts are."""
+    """Parse a field that is neither a list nor a record. ``asset`` gives an amount its decimals."""
     if isinstance(field, Amount | TimeMs | Day) and field.zero:
         given = narrow(plain).lower() if isinstance(plain, str) else plain
         if given == field.zero:
@@ -322,7 +322,7 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
 
 
 def _bytes(field: Field, plain: Plain, width: int | None, named: Callable[[str], bytes | None]) -> bytes:
-    """Bytes as such, in hexadecimal, or by a name. Of another width than this only none, where that may be."""
+    """Parse bytes, hexadecimal digits or a name. The result has ``width`` bytes, or none if the field is optional."""
     given = plain
     if isinstance(plain, str):
         if re.fullmatch(r"([0-9a-fA-F]{2})*", plain) and width in (None, len(plain) // 2):
@@ -395,7 +395,7 @@ def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say
 
 
 def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], names: Names) -> int:
-    """A day, time, weekday or offset, as people or files write it."""
+    """Parse a date, time, weekday or UTC offset, as people or files write it."""
     plain = written(plain)
     if type(plain) is not int and not isinstance(plain, str):
         raise wrong(field, plain)
@@ -411,7 +411,7 @@ def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], na
 
 
 def written(plain: Plain) -> Plain:
-    """As text: files in TOML have dates and moments of their own."""
+    """Convert TOML's own dates and timestamps to ISO 8601 text, and return other values unchanged."""
     return plain.isoformat() if hasattr(plain, "isoformat") else plain
 
 

@@ -11,6 +11,6 @@ MAX_OPERATION_BYTES: Final = 65_536
 
 @dataclass(frozen=True, slots=True)
 class PresentTerms:
-    """``operation`` is an encoded one whose optional fields leave the terms as they are; empty if there are none."""
+    """The present terms, as an encoded ``operation`` whose optional fields keep them; empty if there are none."""
 
     operation: bytes

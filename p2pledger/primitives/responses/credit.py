@@ -12,11 +12,11 @@ from p2pledger.primitives.responses.queries import Reply
 __all__ = ["MOST_CHECKS", "CheckVerdict", "ChecksAnswer", "LimitLine", "Limits"]
 
 MOST_CHECKS: Final = 256
-"""Pre-trade checks in one call."""
+"""The maximum number of pre-trade checks in one call."""
 
 
 class CheckVerdict(IntEnum):
-    """Whether an account can give an amount at a venue, or what stands in the way."""
+    """Whether an account can deliver an amount at a venue, or why not."""
 
     OK = 0
     HOLDING = 1
@@ -35,9 +35,9 @@ class ChecksAnswer(Reply):
 
     height: int
     verdicts: bytes
-    """One byte for each: its ``CheckVerdict``."""
+    """The ``CheckVerdict`` of each check, in one byte."""
     amounts: bytes
-    """Eight bytes for each, big-endian: ``available``."""
+    """The ``available`` amount of each check, in eight bytes, big-endian."""
 
     @property
     def available(self) -> tuple[int, ...]:
@@ -53,20 +53,20 @@ class LimitLine:
     """credit, venue, counterparty, trust or committed."""
     account: bytes
     grantor: bytes
-    """Of a committed position: the venue."""
+    """The grantor of a limit, or the venue of a committed position."""
     asset: bytes
     decimals: int
     is_active: bool
     limit: int
-    """Of a committed position: the units that are set aside."""
+    """The limit, or the units that a committed position sets aside."""
     used: int
-    """By open trades."""
+    """The amount that open trades use."""
     available: int
-    """For new trades."""
+    """The amount that is available for new trades."""
     peak: int
     """The most that was ever used at once."""
     freed: int
-    """The sum of what trades have used and no longer do."""
+    """The total that trades have used and since released."""
     reserved: int = 0
     """The part of ``available`` that the venue has reserved."""
     ends_ms: int = 0

@@ -47,7 +47,7 @@ class LedgerLinkLine:
 
 @dataclass(frozen=True, slots=True)
 class LedgerLinks:
-    """``ledger`` is the genesis hash by which others name this ledger."""
+    """The links to other ledgers. ``ledger`` is the genesis hash by which they name this one."""
 
     ledger: bytes
     time_ms: int
@@ -82,7 +82,7 @@ class TradeVotes:
 
 @dataclass(frozen=True, slots=True)
 class TradeLedgerLine:
-    """``vote`` is earmarked, refused, or empty while it is not proved here. ``name`` is empty for this ledger."""
+    """A ledger of a trade. ``vote`` is earmarked, refused, or empty until proved. ``name`` is empty for this ledger."""
 
     ledger: bytes
     name: str

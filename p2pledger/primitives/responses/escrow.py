@@ -7,7 +7,10 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HashLock:
-    """``status`` is open, claimed, fulfilled, returned or expired. ``preimage`` is recorded from rules version 5 on."""
+    """A hash-locked escrow.
+
+    ``status`` is open, claimed, fulfilled, returned or expired. ``preimage`` is recorded from rules version 5 on.
+    """
 
     escrow: bytes
     status: str

@@ -9,7 +9,7 @@ __all__ = ["CategoryLine", "FailRules", "Penalties", "PenaltyLine"]
 
 @dataclass(frozen=True, slots=True)
 class PenaltyLine:
-    """What one business day of one late leg costs.
+    """The penalty for one business day of one late leg.
 
     ``status`` is pending (until the cut-off), unpriced, lapsed, owed or paid. ``rate`` is a text such as ``0.01%``, and
     counts for ``rate_days`` days. ``value`` is the quantity at the reference price.
@@ -55,7 +55,7 @@ class CategoryLine:
 
 @dataclass(frozen=True, slots=True)
 class FailRules:
-    """What a market has set by *set_fail_rules*."""
+    """A market's rules for settlement fails, as set by *set_fail_rules*."""
 
     calendar: str
     owner: bytes

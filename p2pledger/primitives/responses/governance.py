@@ -31,7 +31,7 @@ class ProposalStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProposalLine:
-    """Heights and times that have not come are 0. From ``effective_height`` on all of its changes are in force."""
+    """A proposal. Heights and times not yet reached are 0. Its changes are in force from ``effective_height``."""
 
     number: int
     id: bytes
@@ -59,7 +59,7 @@ class Proposals:
 
 @dataclass(frozen=True, slots=True)
 class VoterLine:
-    """``ranking`` is None until it has voted."""
+    """A voter on a proposal. ``ranking`` is None until it has voted."""
 
     name: str
     account: bytes
@@ -70,8 +70,11 @@ class VoterLine:
 
 @dataclass(frozen=True, slots=True)
 class ProposalStatement:
-    """Options count from 1, and 0 is no change. ``preferences[a][b]`` seats prefer a to b. Each option of ``cycle``
-    beats the next, and the last beats the first."""
+    """A proposal with its votes.
+
+    Options count from 1, and 0 is no change. ``preferences[a][b]`` seats prefer a to b. Each option of ``cycle``
+    beats the next, and the last beats the first.
+    """
 
     proposal: ProposalLine
     options: tuple[Option, ...]

@@ -43,7 +43,7 @@ __all__ = [
 MOST_EVENTS: Final = 1_000
 """Most entries in one answer."""
 MOST_OUTCOMES: Final = 4_096
-"""Most transactions in one question."""
+"""The maximum number of transactions in one query."""
 MAX_CAUSE_CHARACTERS: Final = 100
 """The length at which the index cuts the reference and the detail of a cause."""
 MAX_PART_ROWS: Final = 64
@@ -72,7 +72,7 @@ _BucketNumber: TypeAlias = Annotated[int, within(0, MAX_BUCKET)]
 
 
 class DealingKind(IntEnum):
-    """What an entry is about that changed. The numbers are those of the tables and never change their meaning."""
+    """The kind of record whose status changed. The numbers are those of the tables, and never change their meaning."""
 
     INSTRUCTION = 30
     OFFER = 34
@@ -103,7 +103,7 @@ class MovementEntry:
 
 @dataclass(frozen=True, slots=True)
 class DealingEntry:
-    """A dealing went from one status to another; "" where it was not there before, or is no more."""
+    """A record's change of status. A status is "" before the record is created and after it is deleted."""
 
     kind: DealingKind
     identifier: Digest
@@ -128,18 +128,19 @@ MOVEMENT_FIELDS: Final = 10
 
 Entry: TypeAlias = MovementEntry | DealingEntry
 ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
-"""An entry is kept as [transaction, place in this list, field, ...]."""
+"""The kinds of entry. An entry is stored as [transaction, index in this list, field, ...]."""
 
 RowVersion: TypeAlias = tuple[int, bytes, bytes | None]
-"""(table, key, row) as a block left it; None: taken away."""
+"""A row after a block, as (table, key, row). The row is None if it was deleted."""
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What the index keeps of one block.
+    """The data that the index stores for one block.
 
-    ``ids`` has 32 bytes a transaction and ``codes`` 4, as in the outcome of a block; ``rules`` names what refused one,
-    by its number from 0 on. ``entries``: by account, in order; under zeros what concerns everybody.
+    ``ids`` has 32 bytes a transaction and ``codes`` 4, as in the outcome of a block; ``rules`` names the rule that
+    refused a transaction, by its number from 0 on. ``entries``: by account, in order; the all-zero account has those
+    that concern everybody.
 
     ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: (8 bytes to search by,
     a number below 2^24), which the index finds again with the height. ``retirement``: the evidence for the records that
@@ -170,7 +171,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class IndexStatus(Reply):
-    """``height`` is that of the newest block in the index, ``final_height`` that of the node's newest final one."""
+    """The height of the index's newest block, and the node's ``final_height``."""
 
     height: int
     block: Digest
@@ -191,13 +192,15 @@ class Moment(Reply):
 
 
 WHOLE_BLOCK: Final = 2**32
-"""As ``Position.skip``: more entries than an account has in any block."""
+"""A ``Position.skip`` that skips all of an account's entries in a block."""
 
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Behind the first ``skip`` entries that an account has in a block, which some bytes of its identifier name; none
-    of them: whatever block has this height."""
+    """A cursor after an account's first ``skip`` entries in a block.
+
+    A prefix of the block's identifier names the block. An empty one matches any block at this height.
+    """
 
     height: int = 0
     block: Annotated[bytes, within(0, 32)] = b""
@@ -206,8 +209,10 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class BlockEntries:
-    """Entries of one block, each led by its place among all that the account has there, from 1 on. ``ids``: by number,
-    those of the transactions that they name."""
+    """An account's entries in one block, each preceded by its position among them, counted from 1.
+
+    ``ids`` has the identifiers of their transactions, by number.
+    """
 
     height: int
     block: Digest
@@ -224,8 +229,7 @@ def without_cause_details(block: BlockEntries) -> BlockEntries:
 
 @dataclass(frozen=True, slots=True)
 class EventsAnswer(Reply):
-    """What happened to an account, block by block; ``height`` is that of the newest block in the index. ``next``: where
-    to go on."""
+    """An account's events by block. ``height`` is the index's newest block, and ``next`` the next page's cursor."""
 
     height: int
     next: Position
@@ -243,7 +247,7 @@ class OutcomeLine:
 
 @dataclass(frozen=True, slots=True)
 class OutcomesAnswer(Reply):
-    """One line per question; None where no block up to ``height`` has the transaction."""
+    """One line for each requested transaction; None if no block up to ``height`` has it."""
 
     height: int
     lines: tuple[OutcomeLine | None, ...]

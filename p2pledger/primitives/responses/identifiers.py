@@ -11,7 +11,7 @@ MIN_DIGITS: Final = 4
 MIN_ACCOUNT_DIGITS: Final = 12
 """The shortest prefix of an account, so that a mistyped name or number never names one by chance."""
 UNGUESSABLE_DIGITS: Final = 16
-"""Whoever knows this many digits has been given the identifier."""
+"""A prefix of this many digits cannot be guessed, so its sender must have been given the identifier."""
 MAX_MATCHES: Final = 10
 MAX_REFERENCE_BYTES: Final = 256
 """The longest ``contractID`` that can be looked up."""
@@ -19,8 +19,11 @@ MAX_REFERENCE_BYTES: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class IdentifierLine:
-    """``detail`` tells a person which record it is. ``number`` is a proposal's number, a block's height, or the last
-    valid height of a transaction that is in the state; else 0."""
+    """A record whose identifier matches a prefix.
+
+    ``detail`` tells a person which record it is. ``number`` is a proposal's number, a block's height, or the last
+    valid height of a transaction that is in the state; else 0.
+    """
 
     id: bytes
     kind: str

@@ -16,7 +16,7 @@ class DraftLine:
     """open, executed, declined or expired."""
     by: bytes
     salt: str
-    """In hexadecimal."""
+    """The draft's salt, in hexadecimal."""
     about: tuple[str, ...]
     """The names of its operations."""
     operations: tuple[str, ...]
@@ -69,7 +69,7 @@ class RecoveryLine:
     """pending, completed, cancelled or lapsed."""
     by: tuple[bytes, ...]
     document: bytes
-    """Of an order; empty where guardians started it."""
+    """The hash of a regulatory order's legal document; empty if guardians started the recovery."""
     threshold: int
     keys: tuple[KeyLine, ...]
     effective_ms: int
@@ -84,6 +84,6 @@ class Recovery:
     keys: tuple[KeyLine, ...]
     is_suspended: bool
     policies: tuple[GuardiansLine, ...]
-    """The one in force and the one that waits, as far as they exist."""
+    """The recovery policy in force and the pending one, if they exist."""
     latest: tuple[RecoveryLine, ...]
     """The latest recovery, if there was one."""

@@ -20,7 +20,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class CycleLine:
-    """One cycle. Times that have not come are 0, except that an open cycle tells in ``closing_ms`` when it will close.
+    """One cycle. Times not yet reached are 0, except that an open cycle's ``closing_ms`` is its planned close.
 
     ``settled`` and ``removed`` add up to ``entered`` once its result is fixed. A trade that was ``novated`` counts as
     the instructions that replaced it. The ``gridlocked`` ones are among the removed.
@@ -45,7 +45,7 @@ class MemberLine:
     account: bytes
     cap: int
     cover: int
-    """What its cover counts for, at fresh prices less haircuts."""
+    """The value of its cover, at current prices less haircuts."""
     owes: int
     """Its net debit in the open cycle, where cash alone is netted; or the central counterparty's exposure to it."""
     is_in_default: bool
@@ -88,7 +88,7 @@ class NetLine:
 
     @property
     def net(self) -> int:
-        """What the account gets; negative where it delivers."""
+        """The net amount that the account receives; negative if it delivers."""
         return self.takes - self.gives
 
 
@@ -112,7 +112,7 @@ class NettedLeg:
     decimals: int
     amount: int
     outcome: str
-    """Of its instruction: pending, settled, removed or gridlocked."""
+    """The outcome of its instruction: pending, settled, removed or gridlocked."""
     is_short: bool
     """Whether the instruction was removed for this leg."""
 
@@ -129,7 +129,9 @@ class CycleLegs:
 
 @dataclass(frozen=True, slots=True)
 class LossLine:
-    """``recovered`` came from cover or was collected since, and ``loss`` is ``claim`` less ``recovered``.
+    """One counterparty's loss from a default.
+
+    ``recovered`` came from cover or was collected since, and ``loss`` is ``claim`` less ``recovered``.
 
     A counterparty that gained by the close-out has no claim, and ``owes`` the unpaid part of the gain.
     """
@@ -143,7 +145,7 @@ class LossLine:
 
 @dataclass(frozen=True, slots=True)
 class Losses:
-    """What a member that did not perform has cost its creditors. ``declared_ms`` is 0 unless it is in default."""
+    """The losses caused by a member that failed to settle. ``declared_ms`` is 0 unless it is in default."""
 
     market: str
     member: bytes

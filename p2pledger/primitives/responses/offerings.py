@@ -72,7 +72,10 @@ class Offerings:
 
 @dataclass(frozen=True, slots=True)
 class MilestoneLine:
-    """``status`` is pending, voting, released or forfeited. ``payout`` is its money, once the campaign is funded."""
+    """A campaign's milestone.
+
+    ``status`` is pending, voting, released or forfeited. ``payout`` is its money, once the campaign is funded.
+    """
 
     number: int
     title: str
@@ -122,7 +125,10 @@ class Campaign:
 
 @dataclass(frozen=True, slots=True)
 class BidLine:
-    """``bid`` is a price or a rate; it is empty at a fixed price and for a non-competitive bid."""
+    """A bid in a subscription.
+
+    ``bid`` is a price or a rate; it is empty at a fixed price and for a non-competitive bid.
+    """
 
     quantity: str
     bid: str

@@ -48,9 +48,9 @@ __all__ = [
 ]
 
 MAX_SEVERAL: Final = 256
-"""Queries in one query ``several``."""
+"""The maximum number of queries in one query ``several``."""
 SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order")
-"""The views that it may ask for. Each reads a few rows by key."""
+"""The views that the query ``several`` may include. Each reads a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]
 _Word: TypeAlias = Annotated[str, within(0, 32)]
@@ -59,7 +59,7 @@ _Rule: TypeAlias = Annotated[str, within(0, MOST_RULE_BYTES)]
 
 
 class Reply(Formed):
-    """Base of the answers: `values` is the result that travels, `read` takes it from one that came."""
+    """Base class of the answers. ``values`` encodes one for sending, and ``read`` decodes a received one."""
 
     __slots__ = ()
 
@@ -112,7 +112,7 @@ class NodeStatus(Reply):
 
 @dataclass(frozen=True, slots=True)
 class CurrentAnswer(Reply):
-    """The final height of a node. The mark of the answer says whether that is the network's."""
+    """A node's final height. The answer's staleness mark says whether that is also the network's."""
 
     height: int
     takes_submissions: bool
@@ -120,7 +120,7 @@ class CurrentAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class HeadAnswer(Reply):
-    """The chain that the node follows: its newest executed block, its weight, and why this one."""
+    """The chain that the node follows: its newest executed block, its weight, and the reason for choosing it."""
 
     height: int
     block: Digest
@@ -132,8 +132,10 @@ class HeadAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class ForkLine(Reply):
-    """A reorganisation: the node left ``depth`` blocks up to ``old`` for others up to ``new``, at ``height``, and these
-    transactions fell out (at most 512 of them)."""
+    """A chain reorganisation at ``height``: the node replaced ``depth`` blocks up to ``old`` by others up to ``new``.
+
+    It lists up to 512 transactions that left the chain.
+    """
 
     height: int
     old: Digest
@@ -146,7 +148,7 @@ class ForkLine(Reply):
 
 @dataclass(frozen=True, slots=True)
 class ForksAnswer:
-    """The last reorganisations, newest last. Written by hand: the lines are the array, not one field of it."""
+    """The last reorganisations, newest last. It has its own encoding: the array consists of the lines themselves."""
 
     lines: tuple[ForkLine, ...]
 
@@ -182,7 +184,7 @@ class AssetLine:
 
 @dataclass(frozen=True, slots=True)
 class HoldingsAnswer(Reply):
-    """What an account holds after the block of ``height``; likewise the others."""
+    """An account's holdings after the block of ``height``."""
 
     height: int
     lines: tuple[HoldingLine, ...]
@@ -202,7 +204,7 @@ class AssetsAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class PartyAnswer(Reply):
-    """``policy`` is [threshold, [[key, weight], ...], version]."""
+    """A party's account. ``policy`` is [threshold, [[key, weight], ...], version]."""
 
     height: int
     name: _Sentence
@@ -212,7 +214,7 @@ class PartyAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class BlockAnswer(Reply):
-    """Canonical bytes. ``finalisation`` is empty where only a later block has one; ``codes`` 4 bytes a transaction."""
+    """An encoded block. ``finalisation`` is empty if only a later block has one. ``codes``: 4 bytes per transaction."""
 
     block: bytes
     finalisation: bytes
@@ -228,8 +230,10 @@ class BatchAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class TransactionLine:
-    """``index`` counts the transactions of the block from 0. ``signed`` are its canonical bytes, or empty where it does
-    not concern who asks."""
+    """A transaction of a block, with its ``index`` from 0.
+
+    ``signed`` has its canonical bytes, and is empty if the transaction does not concern the reader.
+    """
 
     index: int
     id: Digest
@@ -240,7 +244,7 @@ class TransactionLine:
 
 @dataclass(frozen=True, slots=True)
 class TransactionsAnswer(Reply):
-    """Transactions of one block. ``next``: from where on to ask again; 0 where these are all."""
+    """A page of one block's transactions. ``next`` starts the next page, and is 0 after the last one."""
 
     height: int
     time_ms: int
@@ -276,7 +280,7 @@ class LookupLine:
 
 @dataclass(frozen=True, slots=True)
 class LookupAnswer(Reply):
-    """One line per question; None where no such transaction is remembered."""
+    """One line for each requested transaction; None if the ledger does not remember it."""
 
     height: int
     lines: tuple[LookupLine | None, ...]
@@ -293,7 +297,7 @@ class SimulationAnswer(Reply):
     state_height: int
     state_root: Digest
     rule: _Rule = ""
-    """Names what would refuse it, where a rule of the market does."""
+    """The name of the market rule that would refuse it, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -328,7 +332,7 @@ class RowsAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class SupplyLine:
-    """``free`` and ``locked`` are sums over all holdings, ``locks`` over the rows that say what is locked for whom."""
+    """An asset's supply. ``free`` and ``locked`` are sums over all holdings, and ``locks`` over the lock rows."""
 
     asset: AssetName
     issued: int
@@ -340,7 +344,7 @@ class SupplyLine:
 
 @dataclass(frozen=True, slots=True)
 class SupplyAnswer(Reply):
-    """``findings`` say what does not add up; none is how it must be."""
+    """A supply check. ``findings`` describes each discrepancy, and should be empty."""
 
     height: int
     state_root: Digest
@@ -350,7 +354,7 @@ class SupplyAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class ViewAnswer(Reply):
-    """The bytes of a statement about the state after the block of ``height``, whose root it was read under."""
+    """A view's encoded response for the state after the block of ``height``, with that state's root."""
 
     height: int
     state_root: Digest

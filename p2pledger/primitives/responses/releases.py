@@ -1,4 +1,4 @@
-"""The response to the query ``release``: the program that a node runs, and the time of its machine."""
+"""The response to the query ``release``: the software release that a node runs, and its machine's time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _MAX_TIME_MS: Final = 2**62
 
 @dataclass(frozen=True, slots=True)
 class NodeRelease:
-    """``rules``: the newest rules version that the program can run. ``time_ms``: Unix time, or None if not told."""
+    """A node's release. ``rules``: the newest rules version that it can run. ``time_ms``: Unix time, or None."""
 
     version: str
     rules: int
@@ -38,7 +38,7 @@ class NodeRelease:
 
     @classmethod
     def decode(cls, values: tuple[Value, ...]) -> NodeRelease:
-        """PeerFault if it is malformed. Later releases may append fields."""
+        """Decode the response, or raise PeerFault. Later releases may append fields."""
         fields = Fields(values[:3], what=RELEASE, count=3)
         if not _VERSION.fullmatch(version := fields.text("version", most=64)):
             raise PeerFault("field version of release is not a version number", code="malformed")

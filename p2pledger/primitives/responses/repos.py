@@ -40,7 +40,7 @@ class RepoLine:
 
 @dataclass(frozen=True, slots=True)
 class MarginLine:
-    """What a side has pledged as margin."""
+    """The margin that one side has pledged."""
 
     account: bytes
     asset: bytes
@@ -50,7 +50,7 @@ class MarginLine:
 
 @dataclass(frozen=True, slots=True)
 class DebtLine:
-    """Income that is to be passed on, or what a close-out left."""
+    """A debt under an agreement: income to pass on, or the remainder of a close-out."""
 
     payer: bytes
     asset: bytes

@@ -8,7 +8,7 @@ from p2pledger.primitives.market.rscoin import MintetteAddress, NoteRoot
 
 @dataclass(frozen=True, slots=True)
 class MintetteLine:
-    """``offence`` is empty unless the mintette was expelled."""
+    """A mintette of a scheme. ``offence`` is empty unless it was expelled."""
 
     key: bytes
     offence: str

@@ -13,11 +13,11 @@ __all__ = ["MOST_SNAPSHOTS", "MOST_TURNS", "ChunkAnswer", "Pruned", "StorageAnsw
 
 MOST_SNAPSHOTS: Final = 4
 MOST_TURNS: Final = 64
-"""In one answer."""
+"""The maximum number of validator-set proofs in one answer."""
 
 
 class Pruned(InvalidInput):
-    """What was asked for lies below ``first_height``, the oldest height that this node can answer for."""
+    """The requested data is below ``first_height``, the oldest height that this node keeps."""
 
     code = "pruned"
 

@@ -12,9 +12,9 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 
 MAX_LEVELS: Final = 1_000
-"""Of each side in one response."""
+"""The maximum number of price levels of each side in one response."""
 MAX_ACCOUNTS: Final = 256
-"""Of one question for a venue's standing."""
+"""The maximum number of accounts in one query for a venue's standing."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,8 +70,9 @@ most)` in bytes, `("policy",)`, `("record", shape, ...)`, `("list", least, most,
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One place in a schema. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
-    to an existing record. ``raised`` lists the former upper limits, each with the version that lifted it."""
+    """One field of a schema. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
+    to an existing record. ``raised`` lists the former upper limits, each with the version that lifted it.
+    """
 
     name: str
     since: int = field(default=1, kw_only=True)
@@ -79,7 +80,7 @@ class Field:
 
     @property
     def shape(self) -> Shape:
-        """What the cores check. NotImplementedError for what no operation has."""
+        """The shape that the cores check. Raises NotImplementedError for field kinds that no operation uses."""
         raise NotImplementedError
 
     @property
@@ -115,7 +116,7 @@ class Field:
         return method, {name: limit for name, limit in zip(names, limits, strict=True) if limit not in (0, without)}
 
     def encode(self, value: Any) -> Value:
-        """What stands in the encoded array for a value of the attribute."""
+        """Convert the attribute's value to its item in the encoded array."""
         return value
 
     def read(self, fields: Fields) -> Any:
@@ -133,12 +134,12 @@ _READINGS: Final[Mapping[str, tuple[str, tuple[str, ...], int]]] = MappingProxyT
         "switch": ("boolean", (), 0),
     }
 )
-"""Shape -> the method of ``Fields``, its limits, and which of them says nothing."""
+"""By shape: the method of ``Fields`` that reads it, the names of its limits, and the value for no maximum."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Bytes(Field):
-    """Bytes of one width; none at all where the field is optional and absent."""
+    """Fixed-width bytes, or empty bytes if the field is optional and absent."""
 
     optional: bool = False
     width: ClassVar[int]
@@ -164,21 +165,21 @@ class AssetName(_Bytes):
 
 @dataclass(frozen=True, slots=True)
 class RegisterCode(_Bytes):
-    """A register, such as ``CSDC``; zero bytes at its end."""
+    """A register, such as ``CSDC``, padded with zero bytes."""
 
     width: ClassVar[int] = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Instrument(_Bytes):
-    """An instrument without its register, such as an ISIN; zero bytes at its end."""
+    """An instrument without its register, such as an ISIN, padded with zero bytes."""
 
     width: ClassVar[int] = 12
 
 
 @dataclass(frozen=True, slots=True)
 class Salt(_Bytes):
-    """Bytes of the maker's choice, which give what is made an identifier of its own."""
+    """Bytes that the sender chooses, to give the created record a unique identifier."""
 
     width: ClassVar[int] = 16
 
@@ -213,7 +214,7 @@ class Signature(_Bytes):
 
 @dataclass(frozen=True, slots=True)
 class Blob(Field):
-    """Bytes that mean something elsewhere."""
+    """Opaque bytes, which other code interprets."""
 
     least: int = 0
     most: int = 1_024
@@ -286,11 +287,11 @@ class Amount(Field):
     """Smallest units of an asset: of the one in field ``of``, else of the asset field before it, else after it."""
 
     of: str = ""
-    """An asset; or an instrument with its register before it; or legs, of whose money it is an amount."""
+    """The field that gives the asset: an asset, an instrument after its register, or legs (their money counts)."""
     counted: bool = False
     """Whether a plain integer counts smallest units, as released. ``Names.whole_units`` overrides this."""
     zero: str = ""
-    """What people write for 0 where that is no amount, such as `all`."""
+    """The word that users write for 0 if it has a special meaning, such as `all`."""
 
     @property
     def shape(self) -> Shape:
@@ -302,7 +303,7 @@ class TimeMs(Field):
     """Milliseconds since 1970-01-01, UTC."""
 
     zero: str = ""
-    """What people write for 0 where that is no moment, such as `never`."""
+    """The word that users write for 0 if it has a special meaning, such as `never`."""
 
     @property
     def shape(self) -> Shape:
@@ -314,7 +315,7 @@ class Day(Field):
     """Days since 1970-01-01."""
 
     zero: str = ""
-    """What people write for 0 where that is no day."""
+    """The word that users write for 0 if it has a special meaning."""
 
     @property
     def shape(self) -> Shape:
@@ -348,15 +349,15 @@ def _choice_shape(kind: type[IntEnum], last: int) -> Shape:
 
 @dataclass(frozen=True, slots=True)
 class Choice(Field):
-    """One member of an enumeration that counts without gaps; in operations from 0."""
+    """A member of an enumeration with consecutive numbers. In operations they begin at 0."""
 
     kind: type[IntEnum]
     last: int = -1
-    """The last member that may stand here, where not all may; -1: the last one that there is."""
+    """The last member that this field allows; -1 allows all."""
 
     @property
     def members(self) -> tuple[IntEnum, ...]:
-        """Those that may stand here."""
+        """The members that this field allows."""
         return tuple([member for member in self.kind if self.last < 0 or member <= self.last])
 
     @property
@@ -404,7 +405,7 @@ class Switch(Field):
 
 @dataclass(frozen=True, slots=True)
 class Text(Field):
-    """UTF-8 of ``least`` to ``most`` bytes. Where ``first_most`` is not 0, more than that need rules ``more_since``."""
+    """UTF-8 of ``least`` to ``most`` bytes. Exceeding a nonzero ``first_most`` needs rules version ``more_since``."""
 
     least: int = 1
     most: int = 64
@@ -422,7 +423,7 @@ class Text(Field):
 
 @dataclass(frozen=True, slots=True)
 class Lei(Text):
-    """A legal entity identifier (ISO 17442); empty where there need be none."""
+    """A legal entity identifier (ISO 17442); empty if none is required."""
 
     least: int = 0
     most: int = 20

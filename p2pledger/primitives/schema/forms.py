@@ -195,7 +195,7 @@ class Record(Field):
 
 @dataclass(frozen=True, slots=True)
 class Row(Field):
-    """Fields as an array that is a tuple here too; for two or three that need no class of their own."""
+    """A few fields that are encoded as an array and held as a tuple, because they need no class of their own."""
 
     form: tuple[Field, ...]
 
@@ -219,8 +219,10 @@ class Row(Field):
 
 @dataclass(frozen=True, slots=True)
 class ListOf(Field):
-    """``least`` to ``most`` items of one kind; strictly ascending where that is asked. Where ``first_most`` is not 0,
-    more than that need rules ``more_since``."""
+    """A list of ``least`` to ``most`` items of one kind, optionally in strictly ascending order.
+
+    Exceeding a nonzero ``first_most`` needs rules version ``more_since``.
+    """
 
     item: Field
     least: int = 0
@@ -263,9 +265,9 @@ class ListOf(Field):
 
 
 def _are_plain(item: Field, values: tuple[Value, ...]) -> bool:
-    """Whether all these values are good, and stand for themselves: seen at once, for long lists of bytes or numbers.
+    """Check a list of bytes or numbers in one fast pass. Return True if all are valid and need no conversion.
 
-    Where it is not so, or not so simple, each is read by itself, which names what is wrong.
+    Otherwise the caller reads each value separately, so that an error names the invalid one.
     """
     if type(item).read is not Field.read:
         return type(item) is Anything
@@ -280,7 +282,7 @@ def _are_plain(item: Field, values: tuple[Value, ...]) -> bool:
 
 
 def _first(value: Value) -> Value:
-    """What decides about the place of an item: itself, or its first field."""
+    """Return an item's sort key: the item itself, or its first field."""
     while type(value) is tuple:
         value = value[0]
     return value
@@ -288,7 +290,7 @@ def _first(value: Value) -> Value:
 
 @dataclass(frozen=True, slots=True)
 class Maybe(Field):
-    """Something or nil. No operation has it: what is absent there is zero bytes long."""
+    """A value or nil. Operations do not use it: their absent fields are empty bytes."""
 
     item: Field
 
@@ -304,7 +306,7 @@ Form: TypeAlias = tuple[Field, ...]
 
 
 def values_of(form: Form, record: Any) -> tuple[Value, ...]:
-    """The array that stands for the attributes of a record."""
+    """Return a record's attributes as the array that is encoded."""
     return tuple([field.encode(getattr(record, field.name)) for field in form])
 
 
@@ -323,7 +325,7 @@ def plain_shapes(form: Form) -> tuple[Shape, ...] | None:
 
 
 def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
-    """All fields of a schema, those inside lists and records too, each with the number of those around it."""
+    """Yield all fields of a schema, including nested ones, each with its nesting depth."""
     for field in form:
         yield field, depth
         if isinstance(field, ListOf | Maybe):
@@ -363,7 +365,7 @@ def needed_rules_of(record: Any) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _Mark:
-    """What an annotation says beside the kind of its field: attributes of the field, with their values."""
+    """Extra attributes that an annotation sets on its field, with their values."""
 
     said: tuple[tuple[str, Any], ...]
 
@@ -375,7 +377,7 @@ ASCENDING: Final = _Mark((("ascending", True),))
 
 
 def within(least: int, most: int) -> _Mark:
-    """From ``least`` to ``most``: a number, the bytes of a text or of bytes, the items of a list."""
+    """Limit a number, the length of a text or bytes, or the items of a list, to the range ``least`` to ``most``."""
     return _Mark((("least", least), ("most", most)))
 
 
@@ -390,7 +392,7 @@ def beyond(first_most: int, rules_version: int) -> _Mark:
 
 
 def up_to(last: IntEnum) -> _Mark:
-    """Of an enumeration the members up to this one: those that came later may not stand here."""
+    """Allow only an enumeration's members up to this one."""
     return _Mark((("last", int(last)),))
 
 
@@ -400,7 +402,7 @@ def counted(*, of: str = "", zero: str = "") -> _Mark:
 
 
 def zero_is(word: str) -> _Mark:
-    """What people write for 0 of an amount, a day or a time where it is none."""
+    """Name the word that users write for 0 in an amount, date or time, such as `never`."""
     return _Mark((("zero", word),))
 
 
@@ -415,7 +417,7 @@ def form_of(kind: type[Any]) -> Form:
 
 
 def _field(hint: Any, name: str, *, is_item: bool = False) -> Field:
-    """The field that an annotation means. Items have the name of their kind where that has one."""
+    """Return the field that an annotation declares. List items are named after their kind, if it has a name."""
     marks: list[Any] = []
     if get_origin(hint) is Annotated:
         hint, *marks = get_args(hint)
@@ -474,7 +476,7 @@ _PLAIN: Final[dict[type, Callable[[str], Field]]] = {
 
 
 def function_of(kind: type[Any], source: str, **names: Any) -> Any:
-    """A function for the records of a kind, from one expression of Python.
+    """Generate a function for the records of a kind from one Python expression.
 
     In ``source`` `{written}` is what is encoded for the fields of the record `self`, each followed by a comma, and
     `{first}` the same without those that later rules have added. `{numbered}` is the array of the earliest schema that
@@ -526,19 +528,19 @@ def restorer_of(kind: type[Any]) -> Callable[..., Any]:
 
 
 def _named(thing: Any, names: dict[str, Any]) -> str:
-    """A name by which source may speak of something."""
+    """Add an object to ``names``, and return the name by which generated source refers to it."""
     name = f"_given{len(names)}"
     names[name] = thing
     return name
 
 
 def _all_written(form: Form, of: str, names: dict[str, Any]) -> str:
-    """Source: what is encoded for the fields of the record ``of``, each with a comma behind it."""
+    """Return source code that encodes the fields of the record ``of``, each followed by a comma."""
     return "".join([_written(part, f"{of}.{part.name}", names) + ", " for part in form])
 
 
 def _written(field: Field, of: str, names: dict[str, Any]) -> str:
-    """Source: what is encoded for the value ``of``; that itself where it is encoded as it is."""
+    """Return source code that encodes the value ``of``; just ``of`` if it needs no conversion."""
     match field:
         # The plain number or text of a member of an enumeration, in a third of the time that int and str take.
         case Choice():
@@ -558,7 +560,7 @@ def _written(field: Field, of: str, names: dict[str, Any]) -> str:
 
 
 def _read(field: Field, names: dict[str, Any]) -> str:
-    """Source: the next field of ``fields``."""
+    """Return source code that reads the next field of ``fields``."""
     if type(field).read is not Field.read:
         return f"{_named(field.read, names)}(fields)"
     method, limits = field.reading
@@ -566,7 +568,7 @@ def _read(field: Field, names: dict[str, Any]) -> str:
 
 
 def _restored(field: Field, of: str, names: dict[str, Any]) -> str:
-    """Source: the value for which ``of`` is encoded; that itself where it is encoded as it is."""
+    """Return source code that decodes the encoded value ``of``; just ``of`` if it needs no conversion."""
     match field:
         case Choice() | Word():
             return f"{_named(_Members(field.kind), names)}[{of}]"
@@ -588,7 +590,7 @@ def _restored(field: Field, of: str, names: dict[str, Any]) -> str:
 
 
 class _Members(dict[Any, Enum]):
-    """The members of an enumeration by their values, which is four times as fast as to ask the enumeration."""
+    """An enumeration's members by value. This lookup is four times as fast as calling the enumeration."""
 
     def __init__(self, kind: type[Enum]) -> None:
         super().__init__({member.value: member for member in kind})
@@ -608,7 +610,7 @@ def _method_of(name: str, kind: type[Formed]) -> Any:
 
 
 class Formed:
-    """Base of frozen slotted dataclasses whose ``form`` gives them functions of their own."""
+    """Base of frozen slotted dataclasses with methods that are generated from their ``form``."""
 
     __slots__ = ()
     form: ClassVar[Form]
@@ -625,18 +627,18 @@ class Formed:
 
     @classmethod
     def _made_names(cls) -> Iterable[str]:
-        """The names in ``methods``. A family that knows them beforehand spares the import that work."""
+        """Return the names of ``methods``. A subclass that knows them overrides this to save work at import."""
         return _methods_of(cls).keys()
 
     @classmethod
     def methods(cls) -> Mapping[str, Any]:
-        """What a family makes for each of its classes, once: methods by name."""
+        """Generate the methods of one class, by name. It is called once for each class."""
         return {}
 
 
 @dataclass(frozen=True, slots=True)
 class Operation(Formed):
-    """Base of the operations. ``code`` is the first field of the encoded array, ``form`` says the others.
+    """Base of the operations. ``code`` is the first field of the encoded array, and ``form`` describes the others.
 
     ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
     present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
@@ -706,7 +708,7 @@ class Operation(Formed):
 
     @staticmethod
     def complete(values: tuple[Value, ...]) -> tuple[Value, ...]:
-        """An encoded array with the fields that it leaves out."""
+        """Return an encoded array with its omitted trailing fields filled in."""
         return values
 
     @classmethod

@@ -25,8 +25,11 @@ from p2pledger.primitives.schema.fields import Field
 
 @dataclass(frozen=True, slots=True)
 class Growth:
-    """``counts``: the number of fields in each schema of a record, ascending. ``defaults``: the encoded defaults of all
-    fields after the first schema, so it is empty for a record that has not grown."""
+    """The schemas that a record has had.
+
+    ``counts``: the number of fields in each schema of a record, ascending. ``defaults``: the encoded defaults of all
+    fields after the first schema, so it is empty for a record that has not grown.
+    """
 
     counts: tuple[int, ...]
     defaults: tuple[Value, ...]

@@ -26,9 +26,9 @@ class ArticleTerms(NamedTuple):
 
     ``number``  its place in the rulebook. A new article takes the next one
     ``name``    what refusals and votes call it, in at most 64 bytes
-    ``roles``   these may anywhere. Without roles and without ``keeper``, anybody may who can sign
-    ``keeper``  the depository of the register concerned may, there
-    ``fixed``   no permission reaches it, so that nobody shuts out those who could open again, or supervise
+    ``roles``   the roles that may send them in any register. Without roles or ``keeper``, any signer may
+    ``keeper``  whether a depository may send them for its own register
+    ``fixed``   whether permissions cannot restrict it, so that nobody can lock out operators or supervisors
     """
 
     number: int

@@ -55,7 +55,7 @@ def exact_text(number: Fraction) -> str:
 
 
 def smallest_units(text: str) -> int:
-    """A count of smallest units. InvalidInput for what is no whole number."""
+    """Parse a count of smallest units. Raises InvalidInput unless it is an integer."""
     whole, _, fraction = _number(text).partition(".")
     if fraction:
         why = "it counts in smallest units, which have no fractions"
@@ -65,9 +65,9 @@ def smallest_units(text: str) -> int:
 
 
 def units_or_amount(given: str | int, decimals: int, asset: str, say: Say = silent) -> int:
-    """An amount of a field that took smallest units before it took amounts: a whole number still counts these.
+    """Parse an amount in a field where, as in earlier releases, a plain integer counts smallest units.
 
-    ``say`` hears what such a number was taken for where the asset has decimals, as few people know.
+    If the asset has decimals, ``say`` is told how such an integer was read, since few users expect that.
     """
     if isinstance(given, str) and not re.fullmatch(r"[\d,' ]+", narrow(given), re.ASCII):
         return units_of(given, decimals, asset)
@@ -100,7 +100,7 @@ def units_without_asset(given: str | int, say: Say = silent, *, refuse_plain: bo
 
 
 def _number(text: str) -> str:
-    """The number without what parts thousands. InvalidInput for what is no amount."""
+    """Return a number without thousands separators. Raises InvalidInput if it is not an amount."""
     try:
         number = plain_number(text)
     except ValueError:

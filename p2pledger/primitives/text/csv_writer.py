@@ -18,7 +18,7 @@ _NO_TEXT: Final = re.compile(
 """Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _INTEGER: Final = re.compile(r"0|[1-9][0-9]{0,14}")
-"""A spreadsheet converts it, but saves the same digits."""
+"""The integers that need no escaping: a spreadsheet converts them, but saves the same digits."""
 _WORDS: Final = re.compile(r"\w[\w.@ /:-]*")
 
 

@@ -24,7 +24,7 @@ __all__ = [
 
 DAY_MS: Final = 86_400_000
 NO_OFFSET: Final = 1_440
-"""The offset of a market that lives by UTC: offsets are minutes plus 1440, so that none is negative."""
+"""The encoded offset of UTC itself. Offsets are minutes plus 1440, so that none is negative."""
 WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 """The names of the weekdays, in the order of their numbers."""
 _LAST_DAY: Final = 2_932_896  # 9999-12-31
@@ -89,7 +89,7 @@ def time_of_text(text: str) -> int:
 def time_text(time_ms: int) -> str:
     """A moment such as ``2026-03-02T02:00:00Z``, with milliseconds where there are some.
 
-    The number itself beyond the year 9999; and of 0, by which nobody means a moment of 1970.
+    A time beyond the year 9999 is shown as a number. So is 0, which means no time rather than 1970.
     """
     day, left = divmod(time_ms, DAY_MS)
     if not time_ms or day > _LAST_DAY:

@@ -17,13 +17,13 @@ from p2pledger.primitives.text.dates import day_text, time_text
 __all__ = ["html_of", "html_table", "plain_of", "visible"]
 
 _DECIMALS: Final = "decimals"
-"""How the names of such fields end: they are those of the amounts behind them, and not shown."""
+"""The suffix of fields that give the decimals of the amounts after them. These fields are not shown."""
 _COUNTS: Final = frozenset({"holders"})
-"""Numbers that are no amounts, in records that have some."""
+"""Integer fields that are not amounts, in records that have amounts."""
 
 
 def plain_of(item: Any) -> Any:
-    """A record as JSON wants it: fields by name, bytes in hexadecimal, assets by their names."""
+    """Convert a record for JSON: fields by name, bytes in hexadecimal, and assets by their names."""
     if is_dataclass(item):
         return {field.name: plain_of(getattr(item, field.name)) for field in fields(item)}
     if isinstance(item, Mapping):
@@ -39,9 +39,9 @@ def plain_of(item: Any) -> Any:
 
 
 def html_of(item: Any) -> str:
-    """A record as a table of its fields; a list of records as one with a line for each; all else as text.
+    """Return HTML: a table of a record's fields, a table with a row for each record of a list, or else text.
 
-    Amounts are in units of their asset wherever a record says the decimals of this before them.
+    Amounts are in units of their asset if an earlier field of the record gives its decimals.
     """
     return _html(plain_of(item), "", None)
 
@@ -54,7 +54,7 @@ def html_table(rows: Iterable[Sequence[str]]) -> str:
 
 
 def _html(plain: Any, name: str, decimals: int | None) -> str:
-    """``name``: of the field, which says what a number is. ``decimals``: of the record around it."""
+    """Format one value. The field's ``name`` determines a number's meaning; ``decimals`` are the enclosing record's."""
     if isinstance(plain, Mapping):
         return _table([f"<th>{_text(field)}</th><td>{cell}</td>" for field, cell in _cells(plain, decimals)])
     if isinstance(plain, list) and plain and isinstance(plain[0], Mapping):
@@ -91,5 +91,5 @@ def _text(text: str) -> str:
 
 
 def visible(text: str) -> str:
-    """The text with what nobody sees written out: line ends, and marks that turn the direction of writing."""
+    """Escape invisible characters, such as line ends and marks that change the text direction."""
     return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

@@ -15,9 +15,9 @@ from itertools import accumulate
 from typing import Any, Final
 
 MAX_DOCUMENT_BYTES: Final = 64 * 2**20
-"""Of JSON or TOML. A decoded text is measured in characters."""
+"""The maximum size of a JSON or TOML document. A decoded text is measured in characters."""
 MAX_TABLE_BYTES: Final = 2**30
-"""Of a CSV file that is read whole."""
+"""The maximum size of a CSV file that is read whole."""
 MAX_DEPTH: Final = 64
 MAX_NAME_LENGTH: Final = 1_024
 MAX_JSON_VALUES: Final = 4_000_000
@@ -96,7 +96,7 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def _check_toml_value(value: object, depth: int) -> None:
-    """Headers, dotted keys and brackets add up, which only the result shows."""
+    """Check the names and depth of parsed TOML. Headers, dotted keys and brackets all add depth, so parse first."""
     if isinstance(value, dict):
         _check_names(value)
         value = list(value.values())

@@ -21,7 +21,7 @@ _RATE: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
 
 
 def read_rate(given: str | int, say: Say = silent) -> int:
-    """A rate as it is encoded. ValueError for what is none; a number is what the ledger stores."""
+    """Parse a rate, or raise ValueError. A number is taken as the ledger's encoded value."""
     if isinstance(given, int):
         say(f"{given} was taken as {rate_text(given)}, counted in billionths plus {NO_RATE:,}")
         return given

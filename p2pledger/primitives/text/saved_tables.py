@@ -37,7 +37,7 @@ __all__ = [
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
 FURTHEST_HEADER: Final = 50
-"""Lines in which the header is looked for."""
+"""The number of leading lines that are searched for the header."""
 _MAX_NUMBER_LENGTH: Final = 100
 _SCIENTIFIC: Final = re.compile(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", re.IGNORECASE)
 _POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885"
@@ -53,7 +53,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table in ``text``, of the file ``where``. Errors are an InvalidInput that says ``wrong`` and names the line.
+    """A table parsed from ``text``, of the file ``where``. It raises InvalidInput with ``wrong`` and the line.
 
     ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers, whose
     cells may be empty with ``allows_empty``, or one of ``words``. In ``doubtful`` columns 1.500 alone is ambiguous
@@ -72,7 +72,7 @@ class Table:
     doubtful: Sequence[str] = ()
 
     def __iter__(self) -> Iterator[Line]:
-        """The rows, one at a time. InvalidInput for the first that is none."""
+        """Yield the rows. Raises InvalidInput at the first invalid one."""
         header, separator, places, width = self._layout()
         point = self._point(header, separator, places)
         for number, row in self._rows(header, separator):
@@ -96,7 +96,7 @@ class Table:
         return InvalidInput(self.wrong, where=f"{self.where}, line {number}", why=why, hint=hint, code=self.code)
 
     def _layout(self) -> tuple[int, str, dict[str, int], int]:
-        """The line of the header, what parts the cells, the place of each column, and the number of all."""
+        """Return the header's line, the separator, each column's position, and the number of columns."""
         wanted = {folded(name): name for name in self.columns}
         nearest: tuple[int, int, list[str]] = (0, 1, list(self.columns))
         for number, separator, cells in headers(_lines(self.text)):
@@ -114,7 +114,7 @@ class Table:
         raise self.fault(number, why, f"The header names {', '.join(self.columns)}")
 
     def _rows(self, header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
-        """The rows below the header that have something in them, each with its line."""
+        """Yield the non-empty rows below the header, each with its line number."""
         try:
             yield from rows_below(_lines(self.text), header, separator)
         except BadRow as bad:
@@ -132,7 +132,7 @@ class Table:
             raise self.fault(line, f"{name} {error}", hint) from None
 
     def _point(self, header: int, separator: str, places: Mapping[str, int]) -> str:
-        """The mark before the decimals of this file."""
+        """Infer the file's decimal separator."""
         doubtful = self.doubtful if separator == ";" else ()
         if not doubtful and not re.search(r'"[^",\n]*\d,\d|\.000' if separator == "," else r"\d,\d|\.000", self.text):
             return "."  # nothing that could be meant otherwise: most files are not read twice
@@ -211,7 +211,7 @@ def decimal_marks(cell: str, *, is_whole: bool = False) -> list[str]:
 
 
 def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
-    """Whether a cell is a number with this mark before its decimals."""
+    """Return whether a cell is a number with this decimal separator."""
     if len(cell) > _MAX_NUMBER_LENGTH:
         return False
     try:
@@ -222,14 +222,14 @@ def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
 
 
 def folded(name: str) -> str:
-    """A column's name without what people change: letter case, spaces, dashes. Empty for one that is too long."""
+    """Normalise a column's name by ignoring case, spaces and dashes. Return "" if it is too long."""
     if len(name) > MAX_NAME_LENGTH:
         return ""
     return "".join(letter for letter in narrow(name).casefold() if letter.isalnum())
 
 
 def _cells(line: str, separator: str) -> list[str]:
-    """The cells of a line by itself; none where it is no row."""
+    """Split a single line into cells; none if it is not a valid row."""
     try:
         return next(CsvRows([line], delimiter=separator, skipinitialspace=True), [])
     except ValueError:
@@ -237,5 +237,5 @@ def _cells(line: str, separator: str) -> list[str]:
 
 
 def _lines(text: str) -> Iterator[str]:
-    """The lines with their ends, one at a time: a tape has many."""
+    """Yield the lines with their line ends, lazily because a file may have many."""
     return (found[0] for found in re.finditer(r"[^\n]*\n|[^\n]+", text))

@@ -34,13 +34,13 @@ _OTHERS: Final = (
     (b"\x1f\x8b", "compressed"),
     (b"%PDF", "a PDF"),
 )
-"""How files begin that are no texts, though people take them for some."""
+"""The leading bytes of binary formats that users mistake for text files."""
 _SPACES: Final = dict.fromkeys(map(ord, "\u00a0\u2007\u202f"), " ")
-"""Web pages and word processors write spaces that do not break. Nobody types them, and nobody sees them."""
+"""Non-breaking spaces, which web pages and word processors insert unnoticed."""
 _QUOTES: Final = str.maketrans("\u201c\u201d\u201e\u2018\u2019", '"""\'\'')
 _MARKS_OF_SYNTAX: Final = " \"'=,:[]{}.#"
 _BEGINNING: Final = 4_096
-"""Bytes that are looked at to know UTF-16 without a mark."""
+"""The number of bytes that are examined to detect UTF-16 without a byte-order mark."""
 _SAVE_AS_UTF8: Final = "Save it again as a text in UTF-8; a spreadsheet calls that 'CSV UTF-8'"
 
 
@@ -88,13 +88,13 @@ def plain_spaces(text: str) -> str:
 
 
 def _place(where: str, before: str) -> str:
-    """The file and the line, for an error behind this text."""
+    """Return the file name and line number of an error that follows the text ``before``."""
     lines = before.replace("\r\n", "\n").replace("\r", "\n").count("\n") + 1
     return f"{where}, line {lines}"
 
 
 def _utf16_without_mark(beginning: bytes) -> str:
-    """Latin letters, of which such a file has many, have one zero byte each: on which side says which way round."""
+    """Detect UTF-16 without a byte-order mark. The position of the zero byte in Latin letters gives the byte order."""
     even, odd, few = beginning[::2].count(0), beginning[1::2].count(0), len(beginning) // 8
     if odd > max(few, 4 * even):
         return "utf-16-le"
@@ -102,7 +102,7 @@ def _utf16_without_mark(beginning: bytes) -> str:
 
 
 def spoilt(data: bytes) -> str:
-    """How a file that is no text, such as a proof, was probably spoilt on its way; empty where nothing shows it."""
+    """Guess how a binary file, such as a proof, was corrupted in transit. Return "" if nothing shows it."""
     if not data:
         return "the file is empty"
     if data.isascii() and not re.search(rb"[\0-\x08\x0e-\x1f]", data):
@@ -123,8 +123,10 @@ def json_of(
     code: str | None = None,
     decimal: Callable[[str], Any] = float,
 ) -> Any:
-    """The value of a JSON file. ``what`` it should be, for the error. A name that stands twice is refused: programs
-    differ in which of the two they take. ``decimal`` makes a value of a number with decimals; ``str`` keeps all digits.
+    """Parse a JSON file. ``what`` describes the expected file, for errors.
+
+    A repeated name is refused, since parsers differ in which value they take. ``decimal`` converts numbers with a
+    fraction; ``str`` keeps all digits.
     """
     text = text_of(data, where, error=error, code=code)
     try:
@@ -136,14 +138,14 @@ def json_of(
 
 
 def text_value(value: Any, what: str) -> str:
-    """A text of a JSON file. ValueError for anything else, and for an empty one."""
+    """Return a JSON value that is a non-empty string. Raises ValueError for any other."""
     if not isinstance(value, str) or not value.strip():
         raise ValueError(f"{what} is {_short(json.dumps(value))}, which is not text")
     return value
 
 
 def whole_number(value: Any, what: str) -> int:
-    """An integer of a JSON file; some programs write 3.0. ValueError for anything else, with ``what`` it should be."""
+    """Return a JSON integer, accepting 3.0 too. Raises ValueError for any other value, described by ``what``."""
     if type(value) is float and value.is_integer():
         return int(value)
     if type(value) is not int:
@@ -154,7 +156,7 @@ def whole_number(value: Any, what: str) -> int:
 def toml_of(
     text: str, where: str, what: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None
 ) -> dict[str, Any]:
-    """The tables of a TOML file. ``what`` it should be, for the error."""
+    """Parse a TOML file. ``what`` describes the expected file, for errors."""
     try:
         return parse_toml(text)
     except ValueError as fault:
@@ -168,7 +170,7 @@ def _short(text: str) -> str:
 
 
 def _lookalikes(text: str, fault: str) -> str:
-    """What only looks like a mark in the faulty line, as web pages and word processors write it."""
+    """Return a hint if the faulty line has a look-alike of a syntax character, or a decimal comma."""
     found = re.search(r"line (\d+)", fault)
     line = "".join(text.split("\n", int(found[1]))[int(found[1]) - 1 : int(found[1])]) if found else ""
     for letter in dict.fromkeys(line):

@@ -14,10 +14,10 @@ from unicodedata import normalize
 __all__ = ["Say", "narrow", "plain_number", "silent"]
 
 Say: TypeAlias = Callable[[str], None]
-"""Hears a sentence about a value that may have been meant otherwise."""
+"""A callback that receives a note on how an ambiguous value was read."""
 
 _GROUPS: Final = {".": "[,' ]", ",": "[.' ]"}
-"""The mark before the decimals -> what may part the thousands then."""
+"""The allowed thousands separators, by decimal separator."""
 _NUMBERS: Final = {
     point: re.compile(
         rf"(-?)(?:(\d+)|([1-9]\d{{0,2}}(?:({groups})\d{{3}})(?:\4\d{{3}})*)|)(?:[{point}](\d*))?", re.ASCII
@@ -27,19 +27,19 @@ _NUMBERS: Final = {
 
 
 def silent(sentence: str) -> None:
-    """A listener who does not care."""
+    """A ``Say`` callback that ignores the note."""
 
 
 def narrow(text: str) -> str:
-    """The text as a plain keyboard writes it, without spaces around it."""
+    """Convert full-width and typographic characters to plain ones, and strip surrounding spaces."""
     return normalize("NFKC", text).replace("\u2212", "-").replace("\u2019", "'").strip()
 
 
 def plain_number(text: str, point: str = ".") -> str:
-    """``1,050.25`` as ``1050.25``, without commas, spaces and leading zeros. ValueError for what is no number.
+    """Normalise a number, such as ``1,050.25`` to ``1050.25``, dropping leading zeros. Raises ValueError.
 
-    ``point`` is the mark before the decimals, ``.`` or ``,``. The other one, a space or an apostrophe may part
-    thousands, and nothing else: who writes 1,5 has not parted any.
+    ``point`` is the decimal separator, ``.`` or ``,``. The other one, a space or an apostrophe may only separate
+    thousands, so 1,5 is refused if ``point`` is ``.``.
     """
     given = narrow(text)
     found = _NUMBERS[point].fullmatch(given)

@@ -45,13 +45,13 @@ _YEAR_2001_MS: Final = 10**12
 
 
 def _read(given: str | int) -> tuple[str, int | None]:
-    """What was given as a narrow text, and the number that it is, if it is one."""
+    """Return the normalised text, and its value if it is an integer."""
     text = narrow(str(given))
     return text, int(text) if re.fullmatch(r"[0-9]{1,20}", text) else None
 
 
 def read_day(given: str | int, say: Say = silent) -> int:
-    """Days since 1970-01-01."""
+    """Parse a date into days since 1970-01-01."""
     text, number = _read(given)
     if number is not None:
         if re.fullmatch(r"(19|20)\d{6}", text):
@@ -71,7 +71,7 @@ def read_day(given: str | int, say: Say = silent) -> int:
 
 
 def read_time(given: str | int, say: Say = silent) -> int:
-    """Milliseconds since 1970-01-01 UTC; 0 is no time at all."""
+    """Parse a timestamp into milliseconds since 1970-01-01 UTC. 0 means no time."""
     text, number = _read(given)
     if number is not None:
         if 0 < number < _YEAR_2001_MS:
@@ -89,7 +89,7 @@ def read_time(given: str | int, say: Say = silent) -> int:
 
 
 def read_time_of_day(given: str | int, say: Say = silent) -> int:
-    """Minutes since midnight; 24:00 is the end of the day."""
+    """Parse a time of day into minutes since midnight. 24:00 is the end of the day."""
     text, number = _read(given)
     if number is not None:
         if text[0] == "0" and len(text) > 1:
@@ -108,7 +108,7 @@ def read_time_of_day(given: str | int, say: Say = silent) -> int:
 
 
 def read_weekday(given: str | int, say: Say = silent) -> int:
-    """0 = Monday."""
+    """Parse a weekday into its number, where 0 is Monday."""
     text, number = _read(given)
     if number is not None:
         if number > 6:
@@ -123,7 +123,7 @@ def read_weekday(given: str | int, say: Say = silent) -> int:
 
 
 def read_utc_offset(given: str | int, say: Say = silent) -> int:
-    """Minutes from UTC, plus 1440.
+    """Parse a UTC offset into minutes plus 1440.
 
     A number is what the ledger stores, 1920 for +08:00. One below 720 would be more than twelve hours behind UTC, where
     no market is; whoever gives 480 means minutes from UTC.

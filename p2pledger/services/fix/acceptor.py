@@ -38,7 +38,7 @@ _log: Final = logging.getLogger("p2pledger.fix")
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """What a connection presents: Username (553), Password (554), and its verified TLS certificate in DER."""
+    """A connection's credentials: Username (553), Password (554), and its verified TLS certificate in DER."""
 
     username: str
     password: str = field(repr=False)
@@ -92,7 +92,7 @@ class Acceptor:
         self._logon_timeout_s, self._write_timeout_s = logon_timeout_s, write_timeout_s
         self._threads = trio.CapacityLimiter(_AUTHENTICATION_THREADS)
         self._turns: WeakKeyDictionary[Session, trio.Semaphore] = WeakKeyDictionary()
-        """A session gets half of the threads, so a flood of wrong passwords for it locks no other session out."""
+        """Limits each session to half of the threads, so that a flood of wrong passwords locks no other session out."""
         self._strangers: dict[trio.CancelScope, None] = {}
         """Connections without a session, the oldest first."""
         self._connected: dict[Session, trio.CancelScope] = {}

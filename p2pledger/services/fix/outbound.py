@@ -32,7 +32,7 @@ _CARRIED: Final = "+"
 
 
 class Outbound:
-    """All methods that touch the log need a transaction of the store."""
+    """The outbound messages of a session. All methods that touch the log need a transaction of the store."""
 
     def __init__(self, settings: Settings, dictionary: Dictionary, log: SessionLog, clock: Clock) -> None:
         self._settings, self._dictionary, self._log, self._clock = settings, dictionary, log, clock

@@ -19,7 +19,7 @@ from p2pledger.services.fix.standard import standard_dictionary
 MAX_FILE_BYTES: Final = 8 * 2**20
 _MAX_DEPTH: Final = 32
 _MAX_MEMBERS: Final = 2_000_000
-"""Of all layouts together, after components are expanded."""
+"""The maximum number of members in all layouts together, after components are expanded."""
 
 
 def read_dictionary(path: Path, transport: Path | None = None) -> Dictionary:

@@ -59,22 +59,22 @@ from p2pledger.services.fix.tags import Tag
 LOGON_TIMEOUT_S: Final = 10.0
 LOGOUT_TIMEOUT_S: Final = 2.0
 MAX_QUEUED_BYTES: Final = 2**20
-"""Of messages that wait for a gap to be filled. Further ones are dropped; the resend brings them again."""
+"""The maximum size of messages that wait for a gap to be filled. Further ones are dropped, and resent later."""
 _ENTRY_BYTES: Final = 64
 _MAX_NEW_NUMBER: Final = 10**17
-"""Leaves room to count on within the 18 digits of an integer field."""
+"""The highest new sequence number. It leaves room to count on within the 18 digits of an integer field."""
 _MAX_HEARTBEAT_S: Final = 86_400
 _MIN_MESSAGE_BYTES: Final = 2_048
 """The least MaxMessageSize. Only an answer that repeats a counterparty's own long values is larger, or a list."""
 _BESIDE_A_LIST_BYTES: Final = 1_024
 _MAX_UNSENT: Final = 64
 _MIN_RESET_PAUSE_S: Final = 10.0
-"""Between resets within a connection. Each copies all unconfirmed messages, while other sessions wait."""
+"""The minimum time between resets in a connection. Each copies all unconfirmed messages, while others wait."""
 _MAX_RESEND_REQUESTS: Final = 3
 _MIN_RESEND_WAIT_S: Final = 10.0
 _TEST_AFTER: Final = 1.2
 _DROP_AFTER: Final = 2.4
-"""Heartbeat intervals of silence."""
+"""The heartbeat intervals of silence after which a connection is dropped."""
 _FIX50SP2: Final = "9"
 _UNANSWERED: Final = ADMIN_TYPES - {"1"}
 _ONLY_OF_SESSION: Final = ADMIN_TYPES - {"1", "3"}
@@ -265,7 +265,7 @@ class Session:
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Do not blame the counterparty for silence while we are not reading."""
+        """Suspend the check for the counterparty's silence while this side is not reading."""
         self._is_paused = True
         try:
             yield
@@ -329,7 +329,7 @@ class Session:
             self.wake()
 
     def disconnected(self, reason: str = "the connection was lost") -> None:
-        """The connection is gone."""
+        """Tell the session that its connection has ended."""
         was_logged_on = self._was_logged_on
         self.state, self.close_reason = State.DISCONNECTED, self.close_reason or reason
         _log.info("%s: disconnected: %r", self.name, self.close_reason)

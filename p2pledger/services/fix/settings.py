@@ -1,4 +1,4 @@
-"""What two parties agree for a FIX session, and the clock by which it runs."""
+"""The agreed settings of a FIX session, and its clock."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Settings:
     history: int = 100_000
     """How many confirmed messages stay available for resends. Unconfirmed messages are never deleted."""
     quota_bytes: int = DEFAULT_QUOTA_BYTES
-    """Of stored messages. The history gets half of it at most. Beyond it an acceptor takes no more requests."""
+    """The size limit of stored messages. The history gets at most half. Beyond it an acceptor takes no requests."""
     confirm_delivery: bool = True
     """Send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
     is_test: bool = False

@@ -26,7 +26,7 @@ class _Shape(NamedTuple):
 
 
 class ShapeReader:
-    """``read`` is that of the dictionary. Each session has its own, so that no other can displace its shapes."""
+    """A faster ``read`` with the dictionary's results. Each session has its own, so no other can evict its shapes."""
 
     def __init__(self, dictionary: Dictionary) -> None:
         self._dictionary = dictionary

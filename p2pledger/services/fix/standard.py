@@ -36,7 +36,7 @@ _TYPES: Final = {
     "UTCTIMESTAMP": "SendingTime OrigSendingTime HopSendingTime TransactTime ExpireTime",
     "LOCALMKTDATE": "SettlDate TradeDate ExpireDate",
 }
-"""All other fields are strings, or the counts of groups."""
+"""The fields of each data type. All other fields are strings, or the counts of groups."""
 
 _VALUES: Final = {
     Tag.HandlInst: "123",

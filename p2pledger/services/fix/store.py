@@ -32,11 +32,11 @@ from p2pledger.engine.storage.lock import DirectoryLock
 
 FILE: Final = "fix.sqlite"
 _FORMAT: Final = 3
-"""Format 3 has the tables of format 2. A gateway that reads only that one would miss the rows in its journal."""
+"""The store's format. It has the tables of format 2, but a gateway of that format would miss the journal's rows."""
 _LOG_BYTES: Final = 4_300_000
-"""A little more than the write-ahead log holds when SQLite begins it again."""
+"""Slightly more than the size at which SQLite restarts the write-ahead log."""
 _INLINE_S: Final = 0.001
-"""After a faster flush, the next one runs in the event loop. A thread would cost nearly as much as it saves."""
+"""If a flush took less than this, the next runs in the event loop, since a thread would save almost nothing."""
 _JOINED: Final = nullcontext()
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;

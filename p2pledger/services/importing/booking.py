@@ -23,12 +23,12 @@ MAX_VERSION: Final = 64
 REPLACE: Final = "replace"
 """The action of a cancellation that a row of another reference asks for, so that the terms are those of that row."""
 _MAX_SHOWN_DIGITS: Final = 11
-"""A spreadsheet shows a longer number with an exponent."""
+"""The maximum digits that a spreadsheet shows without an exponent."""
 _LEADING_ZEROS: Final = re.compile(r"^0+(?=\d+$)")
 
 
 def reference_salt(reference: str, day: int | None = None) -> bytes:
-    """References that differ only in letter case, width or leading zeros are one: spreadsheets change these.
+    """Return a reference's salt. It ignores letter case, width and leading zeros, which spreadsheets change.
 
     ``day`` is the trade date of a reference that restarts each day.
     """

@@ -117,7 +117,7 @@ class Spelling:
             self._orders.update(readings.keys())
 
     def decide(self) -> None:
-        """If a table shows both spellings, the cells of the rarer one will be refused."""
+        """Choose the decimal separator and date order by majority. Cells in the rarer spelling will be refused."""
         self._mark = self._given.decimal or max(self._marks, key=self._marks.__getitem__, default="")
         self._order = self._given.dates or max(self._orders, key=self._orders.__getitem__, default="")
 
@@ -248,14 +248,14 @@ def text_in(cell: Cell) -> str:
 
 
 def unwrapped(text: str) -> str:
-    """Return a text without what protects it from a spreadsheet, and without a workbook's escape of a line end."""
+    """Remove a text's spreadsheet escapes, and a workbook's escape of a line end."""
     if text.startswith('="') and text.endswith('"') and '"' not in text[2:-1]:
         text = text[2:-1]
     return original_text(text).replace("_x000D_", "").strip()
 
 
 def plain_reference(text: str) -> str:
-    """Return what is left of a reference when a spreadsheet opens and saves it: 777 for ``="777"`` or ``777.0``."""
+    """Return a reference as a spreadsheet would save it again: 777 for ``="777"`` or ``777.0``."""
     if text[:1].isalpha() and not text.endswith("_"):
         return text
     text = unwrapped(text).removeprefix("'")
@@ -263,7 +263,7 @@ def plain_reference(text: str) -> str:
 
 
 def _loosely(text: str) -> str:
-    """Letter case is kept: GBp is not GBP."""
+    """Normalise width and spaces. Letter case is kept, because GBp is not GBP."""
     return " ".join(narrow(text).split())
 
 

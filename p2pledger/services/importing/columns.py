@@ -54,7 +54,7 @@ TABLES: Final[Mapping[str, tuple[Column, ...]]] = MappingProxyType(
         ),
     }
 )
-"""In the order in which they are entered."""
+"""The columns of each table. The tables are in the order in which they are entered."""
 
 _FURTHER: Final = {
     "holdings": (Column("register", "code", is_required=False),),

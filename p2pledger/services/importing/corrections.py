@@ -41,7 +41,7 @@ class Corrections:
         return (each for page in self._pages(*states) for each in page)
 
     def check_funds(self, left: Counter[Position]) -> None:
-        """Play the reversals on the free units, and refuse those that are short."""
+        """Simulate the reversals on the free balances, and refuse those that lack units."""
         market = self._market
         for row, plan in self.plans(State.NEW):
             changes = list(plan.reversal().changes()) if plan.step == "reverse" else []
@@ -55,7 +55,7 @@ class Corrections:
                 left.update(dict(changes))
 
     async def enter(self, sender: Sender) -> None:
-        """Call it before any new trade is sent."""
+        """Send the corrections. Call it before any new trade is sent."""
         staging, unstopped = self._staging, set[object]()
 
         def done(job: Job, outcome: Outcome) -> None:
@@ -142,5 +142,5 @@ def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
 
 
 def _likeness(trade: Trade) -> tuple[object, object]:
-    """A rebooking keeps at least the instrument or the two parties."""
+    """Return a trade's instrument and its pair of parties. A rebooking keeps at least one of the two."""
     return trade.asset, frozenset((trade.seller, trade.buyer))

@@ -25,7 +25,7 @@ from p2pledger.primitives.text.saved_text import encoding_of
 
 _CHUNK: Final = 1 << 16
 _MAX_RECORD: Final = 1 << 22
-"""In characters."""
+"""The maximum size of one record, in characters."""
 _MAX_DEPTH: Final = 32
 _ENTITY: Final = (
     "LEI", "Entity/LegalName", "Entity/LegalAddress/Country", "Entity/EntityStatus",
@@ -86,7 +86,7 @@ class Relationship:
 
     @property
     def is_in_force(self) -> bool:
-        """A lapsed record counts: nobody has renewed it, but nobody has reported another parent."""
+        """Whether the relationship counts. A lapsed record does, since nobody has reported another parent."""
         return self.status != "INACTIVE" and self.registration_status in _STANDING
 
 
@@ -169,7 +169,7 @@ def _json_records(chunks: Iterator[str]) -> Iterator[dict[str, str]]:
 
 
 def _is_deleted(record: Any) -> bool:
-    """Full files have the key too, with null."""
+    """Return whether a JSON record has a Deletion that is not null. Full files have that key too, with null."""
     extension = record.get("Extension") if isinstance(record, dict) else None
     items = extension.items() if isinstance(extension, dict) else ()
     return any(key.rpartition(":")[2] == "Deletion" and value is not None for key, value in items)

@@ -22,7 +22,7 @@ from p2pledger.services.importing.staging import BadCell, Row, Staging, State
 
 
 class Holdings:
-    """After ``check``, a row's data are its account, its asset and its units."""
+    """The opening holdings of an import. After ``check``, a row's data are its account, asset and units."""
 
     def __init__(self, market: Market, staging: Staging) -> None:
         self._market, self._staging = market, staging

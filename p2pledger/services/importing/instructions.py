@@ -33,7 +33,7 @@ SETTLED: Final = "settled"
 PENDING: Final = "pending"
 CANCELLED: Final = "cancelled"
 RETIRED: Final = "retired"
-"""Only its identifier is left, so its terms cannot be compared. It is taken to have settled."""
+"""The status of a trade of which only the identifier is left. It is assumed settled; its terms are unknown."""
 CANCELLING: Final = "cancelling"
 """Pending, and not to be settled: its row cancels it."""
 _NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
@@ -41,11 +41,14 @@ _NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
 _PAGE: Final = 1_000
 _LOOKUPS_A_PAGE: Final = 10
-"""A page of the table costs about as much as looking up so many trades."""
+"""The number of single look-ups that cost about as much as one page of the table."""
 
 
 class Options(NamedTuple):
-    """``references`` is that of a ``Format``. ``correct`` and ``reverse`` are those of ``import_market``."""
+    """The options of an import that affect the search.
+
+    ``references`` is that of a ``Format``. ``correct`` and ``reverse`` are those of ``import_market``.
+    """
 
     references: str = ""
     correct: bool = False
@@ -258,7 +261,10 @@ class Search:
         return True
 
     def _concerns(self, trade: Trade, found: InstructionStatement, version: int | None) -> bool:
-        """Other parties use the same references, and the same trade may have come another way than by an import."""
+        """Return whether an instruction is this trade.
+
+        Other parties use the same references, and the same trade may have been entered without an import.
+        """
         line = found.line
         if version is not None:
             known = {*self._own, *(trade.seller, trade.buyer) * bool(trade.action)}
@@ -375,7 +381,10 @@ def _version(trade: Trade, found: InstructionStatement) -> int | None:
 
 
 class _Pieces(NamedTuple):
-    """``missing``: the accounts whose sides with a central counterparty have retired, and that no index has."""
+    """The parts and successors of an instruction.
+
+    ``missing``: the accounts whose sides with a central counterparty have retired, and that no index has.
+    """
 
     found: Sequence[InstructionStatement] = ()
     missing: Sequence[bytes] = ()
@@ -440,7 +449,7 @@ async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Piece
 
 
 async def _instruction(asked: Questions, identifier: bytes, *, ask_index: bool = False) -> InstructionStatement:
-    """Unless ``ask_index`` is set, this opens no session with an index for an unknown identifier."""
+    """Fetch an instruction. For an unknown identifier, an index is asked only if ``ask_index`` is set."""
     view = partial(Questions.view, asked) if isinstance(asked, Client) and not ask_index else asked.view
     return (await view(InstructionStatement, "instruction", identifier)).statement
 

@@ -123,7 +123,7 @@ class Layout:
 
 
 def _misspelt(header: str, columns: Collection[str]) -> str:
-    """Suggest a column only for a typing error. A mere likeness misleads: ``Dealer`` is not ``seller``."""
+    """Suggest a column only for a typing error. A looser match would mislead: ``Dealer`` is not ``seller``."""
     near = get_close_matches(header.casefold(), columns, n=1, cutoff=0.8)
     return f"Did you mean {near[0]}?" if near else f"Known: {', '.join(columns)}"
 
@@ -143,7 +143,7 @@ def _without_second_choices(headings: Sequence[Heading]) -> list[Heading]:
 
 @lru_cache(maxsize=4_096)
 def _known_heading(table: str, name: str) -> Heading:
-    """A suffix comes first, since the key of ``Amount (€)`` is that of ``Amount``."""
+    """Look up a header. Suffixes are tried first, since ``Amount (€)`` and ``Amount`` have the same key."""
     known, splits = HEADERS[table], list(_splits(name))
     whole = known.get(key_of(name))
     if whole and not any(key_of(stem) == key_of(name) for stem, _ in splits):
@@ -161,7 +161,7 @@ def _splits(name: str) -> Iterator[tuple[str, str]]:
 
 
 def _with_suffix(table: str, heading: Heading, suffix: str) -> Heading | None:
-    """Return None if the suffix may change the meaning in a way that is not known."""
+    """Apply a header's suffix to its meaning. Return None if the suffix may change it in an unknown way."""
     meaning, column = heading.meaning, COLUMNS[table].get(heading.meaning)
     if (other := HEADERS[table].get(key_of(suffix))) and other[0] == meaning:
         return Heading(meaning, heading.is_first_choice or other[1])

@@ -167,5 +167,5 @@ def _pairs(table: Mapping[str, object]) -> list[str]:
 
 
 def _toml(value: object) -> str:
-    """JSON writes these values as TOML does, except for one control character."""
+    """Format a value as TOML. JSON writes these values alike, except for one control character."""
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -37,7 +37,10 @@ _MAX_SUGGESTIONS: Final = 200
 
 
 class Market:
-    """Call ``load`` first. ``absent`` holds the accounts and assets of the files that are not on the ledger yet."""
+    """The standing data of the ledger and the files.
+
+    Call ``load`` first. ``absent`` holds the accounts and assets of the files that are not on the ledger yet.
+    """
 
     def __init__(self, remote: Remote, client: Client) -> None:
         self.remote, self.client = remote, client
@@ -63,7 +66,7 @@ class Market:
         self._suggestions: dict[str, str] = {}
         self._cash_markets: list[str] = []
         self.on_unknown: Callable[[str, str], None] = lambda kind, name: None
-        """Hears of each ``party``, ``instrument`` and ``currency`` that is not found."""
+        """A callback for each ``party``, ``instrument`` and ``currency`` that is not found."""
 
     async def load(self) -> None:
         client, after = self.client, b""
@@ -111,7 +114,7 @@ class Market:
             self._by_code[code].append(line.asset)
 
     def skeleton(self, name: str) -> str:
-        """Return what the ledger's rules compare when they refuse a name that looks like another."""
+        """Return a name's skeleton, by which the ledger refuses names that look alike."""
         return spelling(name) if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii() else skeleton(name)
 
     def find_party(self, name: str) -> bytes | None:
@@ -176,7 +179,7 @@ class Market:
         return account
 
     def may_read(self, account: bytes, asset: bytes) -> bool:
-        """Whether this session surely sees a holding. A closed network leaves hidden ones out without a word."""
+        """Whether this session is certain to see a holding. A closed network silently omits hidden ones."""
         if self.reads_all:
             return True
         institution, keeper = self.remote.institution, self.keepers[asset_text(asset).partition("@")[2]]

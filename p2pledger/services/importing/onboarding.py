@@ -63,7 +63,7 @@ class Extract:
         return True
 
     def parents_of(self, lei: str) -> dict[str, str]:
-        """Return the parents on which the files have a say, by topic."""
+        """Return the parents that the files determine, by topic."""
         direct, ultimate = self.parents[DIRECT_PARENT], self.parents[ULTIMATE_PARENT]
         found = {DIRECT_PARENT: direct[lei]} if lei in direct else {}
         if found or lei in ultimate:
@@ -76,7 +76,7 @@ class Extract:
         return lei in ultimate or direct.get(lei) in direct or direct.get(lei) in ultimate
 
     def claims_of(self, lei: str) -> dict[str, str]:
-        """Return the value of each claim on which the files have a say; "" if there should be none."""
+        """Return the value of each claim that the files determine; "" if there should be none."""
         claims = {FLAGGED: self.entities[lei].flag} if lei in self.entities else {}
         for topic, parent in self.parents_of(lei).items():
             name = self.entities[parent].legal_name if parent in self.entities else ""
@@ -98,7 +98,7 @@ def extract(files: Sequence[str | Path], leis: Collection[str]) -> Extract:
 
 
 def _is_current(record: Entity | Relationship) -> bool:
-    """While an LEI moves to another issuer, a concatenated file has the records of both."""
+    """Return whether a record is current. While an LEI changes issuer, a concatenated file has the old one too."""
     return record.registration_status not in ("PENDING_ARCHIVAL", "TRANSFERRED")
 
 

@@ -35,7 +35,7 @@ Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 _Lines: TypeAlias = Sequence[tuple[int, Sequence[Cell]]]
 
 _SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
-"""Of the files of a folder. The last three cannot be read, which is better said than passed over."""
+"""The suffixes of the files read from a folder. The last three are unreadable, and are reported, not skipped."""
 _NO_HEADER: Final = f"none of its first {FURTHEST_HEADER} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
@@ -189,7 +189,10 @@ class _Reader:
     def _read_table(
         self, source: int, sheet: Sheet, top: _Lines, layout: Layout, rows: Rows, hidden: Iterable[range] = ()
     ) -> None:
-        """``top``: the titles, and then the header. ``hidden``: the positions of hidden columns."""
+        """Stage the rows of one table.
+
+        ``top``: the titles, and then the header. ``hidden``: the positions of hidden columns.
+        """
         *titles, (header, _) = top
         self._check_titles(source, titles, layout)
         for column, cause in layout.problems():
@@ -238,7 +241,7 @@ def _could_be(column: Column, cell: Cell) -> bool:
 
 
 def _is_utf8(path: Path, other: str) -> bool:
-    """Raises ValueError if the ``other`` encoding fits as well: 茅台 in GB18030 is two other characters in UTF-8."""
+    """Return whether a file is UTF-8. Raises ValueError if the ``other`` encoding fits too, as for 茅台 in GB18030."""
     with path.open("rb") as file:
         try:
             widest = max(map(max, codecs.iterdecode(iter(lambda: file.read(65_536), b""), "utf-8")), default="")

@@ -12,7 +12,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.display import visible
 
 MAX_LISTED: Final = 1_000
-"""Problems, drafts and corrections that a report lists."""
+"""The maximum number of problems, of drafts and of corrections in a report."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class Counts:
 
 @dataclass(frozen=True, slots=True)
 class Break:
-    """A holding that differs from what the files lead to."""
+    """A holding that differs from the balance that the files imply."""
 
     party: str
     asset: str
@@ -83,7 +83,7 @@ class Sheet:
 
 @dataclass(frozen=True, slots=True)
 class Correction:
-    """What a row does to a trade on the ledger.
+    """A row's correction of a trade on the ledger.
 
     ``steps`` are ``cancel`` or ``reverse``, and ``rebook``. ``was`` is the first term that changes, with its former
     value. ``state`` is ``done``; ``planned`` if nothing was sent; or ``drafted``, ``waiting`` or ``failed``.

@@ -34,7 +34,7 @@ from p2pledger.services.importing.standing import Standing
 from p2pledger.services.importing.trades import Trades
 
 _ATTEMPTS: Final = 3
-"""Of reading holdings and trades while neither changes."""
+"""The attempts to read holdings and trades without a change in between."""
 _LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
@@ -92,7 +92,10 @@ async def import_market(
 
 @asynccontextmanager
 async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
-    """Two imports would each make a key for a new party. Without the lock, the ledger still refuses a row twice."""
+    """Lock the directory, so that two imports do not each make a key for a new party.
+
+    Even without the lock, the ledger refuses a repeated row.
+    """
     with ExitStack() as stack:
         with suppress(OSError):
             handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)

@@ -84,7 +84,7 @@ def _lei(number: int) -> str:
 
 
 def _trades(count: int, isins: Sequence[str]) -> Iterator[Sequence[object]]:
-    """Each trade can settle in its turn."""
+    """Yield random sample trades, each of which can settle after those before it."""
     random, today = Random(1), datetime.now(UTC).date()
     names, gained, number = [name for name, _, _ in _FIRMS], Counter[tuple[str, str]](), 0
     while number < count:

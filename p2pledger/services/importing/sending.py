@@ -33,7 +33,7 @@ DRAFT_DAYS: Final = 7
 _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
-"""Of a transaction that expires before a block takes it."""
+"""The attempts for a transaction that expires before a block includes it."""
 
 
 def salt_of(*key: Value) -> bytes:
@@ -59,7 +59,7 @@ class Job(NamedTuple):
 
 
 class Sender:
-    """In a dry run it sends nothing, and every transaction succeeds."""
+    """Sends the jobs of an import. In a dry run it sends nothing, and every transaction succeeds."""
 
     def __init__(self, market: Market, staging: Staging, *, is_dry_run: bool, timeout_s: float) -> None:
         self._market, self._staging, self.is_dry_run, self._timeout_s = market, staging, is_dry_run, timeout_s

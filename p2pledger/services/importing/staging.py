@@ -61,7 +61,7 @@ class State(IntEnum):
 
 
 class Row(NamedTuple):
-    """``data``: the cells in the order of the table's columns; later, what the table's module has made of them."""
+    """A staged row. ``data`` has its cells in column order, and later the values that its check has derived."""
 
     id: int
     source: int
@@ -72,7 +72,7 @@ class Row(NamedTuple):
 
 
 class Staging:
-    """One thread at a time may use it."""
+    """The staged rows of one run. One thread at a time may use it."""
 
     def __init__(self) -> None:
         self._sql = sqlite3.connect("", check_same_thread=False)

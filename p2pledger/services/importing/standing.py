@@ -148,7 +148,7 @@ class Standing:
         return self._definitions.append(Job(row, salt_of("instrument", asset), operations, signers, (issuer,)))
 
     async def enter(self, sender: Sender) -> None:
-        """A key is durable before its account is opened, and an account exists before it signs."""
+        """Save new keys, then open accounts, then register parties and assets. Each step needs the one before."""
         if not sender.is_dry_run:
             for key in self._keys:
                 await trio.to_thread.run_sync(key.save, free_key_path(self._market.remote.directory / "keys", key.name))
@@ -164,7 +164,7 @@ class Standing:
         await sender.enter(_pages(self._definitions), self._entered)
 
     def _entered(self, job: Job, outcome: Outcome) -> None:
-        """``asset_exists``: a run that was killed has sent it just before."""
+        """Record a row's outcome. ``asset_exists`` counts as present, since a killed run may just have sent it."""
         if outcome.code not in (Reason.OK, Reason.ASSET_EXISTS):
             return self._staging.fail(job.row, "", refusal(outcome))
         [operation] = job.operations
@@ -182,7 +182,7 @@ def _roles(text: str) -> list[Role]:
 
 
 def free_key_path(folder: Path, name: str) -> Path:
-    """A key file holds its party's name, so its own name need only be free."""
+    """Return an unused path for a party's key file. The file holds the party's name, so any file name will do."""
     path = key_path(folder, name)
     return key_path(folder, f"{name}-{sha256(name.encode()).hexdigest()[:8]}") if path.exists() else path
 

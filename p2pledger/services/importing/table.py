@@ -44,10 +44,10 @@ Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
 _EXACT: Final = Context(prec=400)
 _MAX_LISTED_LINES: Final = 10
 _MAX_KEPT_LINES: Final = 1_000
-"""Of totals that are compared, and of notes below a table."""
+"""The maximum number of total lines that are compared, and of notes below a table."""
 _MAX_COMPARED_GROUPS: Final = 200
 _HALF_A_CENT: Final = Decimal("0.005")
-"""A spreadsheet adds binary fractions."""
+"""The tolerance of a total, since spreadsheets add in binary floating point."""
 _NO_NUMBER: Final = ("", NO_UNIT)
 
 
@@ -79,7 +79,10 @@ class _Lines:
 
 
 class TableReader:
-    """After ``read``: ``count`` has the rows, ``totals`` their sums, and ``left_out`` names the other lines."""
+    """Converts the rows of one sheet or file.
+
+    After ``read``: ``count`` has the rows, ``totals`` their sums, and ``left_out`` names the other lines.
+    """
 
     def __init__(self, staging: Staging, source: int, layout: Layout, format: Format, *, is_csv: bool) -> None:
         self._staging, self._source, self._layout, self._format = staging, source, layout, format
@@ -101,7 +104,7 @@ class TableReader:
 
     @property
     def totals(self) -> dict[str, Decimal]:
-        """By currency, without the cancelled trades; for holdings, by instrument."""
+        """The sums by currency without cancelled trades or, for holdings, by instrument."""
         totals: defaultdict[str, Decimal] = defaultdict(Decimal)
         for (asset, power, _, is_cancelled, _), total in sorted(self._sums.items()):
             if not is_cancelled:
@@ -113,7 +116,7 @@ class TableReader:
         return [f"{what}: {lines}" for what, lines in self._left_out.items()]
 
     def read(self, titles: Iterable[tuple[int, str]], header: int, rows: Rows, on_page: Callable[[], None]) -> None:
-        """``titles``: the texts above the header, each with its line; the sheet's name has line 0."""
+        """Read the table. ``titles``: the texts above the header, each with its line; the sheet's name has line 0."""
         for line, text in titles:
             self._check_remark(line, text)
         pages = self._staging.spooled(self._pages(header, rows, on_page))
@@ -140,7 +143,7 @@ class TableReader:
             self._problem(line, "", f"{text[:60]!r} suggests that rows are cancelled. {how}")
 
     def _may_scale(self, name: str, remark: str) -> bool:
-        """A remark on money says nothing of a number of shares."""
+        """Return whether a remark on units may apply to a column. One on money never applies to a share count."""
         is_count = name == "quantity" and self._table == "trades"
         return not is_count or not MONEY.search(remark) or bool(NOMINAL.search(self._header(name)))
 
@@ -219,7 +222,7 @@ class TableReader:
         yield page
 
     def _is_total(self, line: int, row: Sequence[Cell], texts: Sequence[str]) -> bool:
-        """A total lacks what identifies a row. One that is not qualified is kept for a comparison."""
+        """Return whether a row is a total, which has no identifying cells. Keep an unqualified one to compare."""
         places = self._layout.places
         if self._summed not in self._columns:
             return bool(texts) and all(TOTAL.fullmatch(each.rstrip(":：")) or each.isdecimal() for each in texts)
@@ -425,7 +428,7 @@ class TableReader:
         return number, currency, power
 
     def _check_sides(self, values: dict[str, Any]) -> None:
-        """A file that names seller and buyer may repeat them in its own terms."""
+        """Check that a row's party and counterparty agree with its seller, buyer and side."""
         seller, buyer = values["seller"], values["buyer"]
         meant = {"sell": ([seller], [buyer]), "buy": ([buyer], [seller])}.get(values["side"], ([seller, buyer],) * 2)
         for name, allowed in zip(("party", "counterparty"), meant, strict=True):
@@ -433,7 +436,7 @@ class TableReader:
                 raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
 
     def _check_signs(self, side: str, quantity: str, amount: str) -> None:
-        """A sign may repeat the side: units leave with a sale, and cash with a purchase. Others may mark a reversal."""
+        """Refuse a negative number, which may mark a reversal, except a sale's units or a purchase's cash."""
         if side == "sell" and quantity[0] == "-" and (self._format.signed or (amount[0] != "-" and amount != "0")):
             return
         if side == "buy" and quantity[0] != "-":
@@ -488,6 +491,6 @@ def is_number(cell: Cell) -> bool:
 
 
 def _has_date(filled: dict[str, Cell]) -> bool:
-    """A count such as ``3 trades`` may stand in a date's column."""
+    """Return whether a row has a real date. A count such as ``3 trades`` may appear in a date column."""
     cells = [filled[name] for name in ("trade_date", "settlement_date") if name in filled]
     return any(cell[0] == "date" or len(re.findall(r"\d+", text_in(cell))) > 1 for cell in cells)

@@ -30,7 +30,10 @@ from p2pledger.services.importing.vocabulary import AMEND, CANCEL, VOID
 
 
 class Trades:
-    """After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date."""
+    """The trades of an import.
+
+    After ``check``, a row's data are the fields of a ``Trade``, and its day is the settlement date.
+    """
 
     def __init__(self, market: Market, staging: Staging, progress: Progress, options: Options) -> None:
         self._market, self._staging, self._progress = market, staging, progress
@@ -183,7 +186,7 @@ class Trades:
             raise BadCell("settlement_date", f"{sentence_of(refused.reason).rstrip('.')} ({refused.rule})") from None
 
     async def check_funds(self, free: Mapping[Position, int]) -> None:
-        """Play the trades that will settle at once, as ``enter`` sends them, and refuse those that stay short.
+        """Simulate the trades that will settle at once, as ``enter`` sends them, and refuse those that stay short.
 
         Trades that wait for others count with what they bring, and are not checked themselves.
         """

@@ -215,12 +215,12 @@ SCALED: Final = re.compile(
     r"|\bin (?:pence|cents?|lots|(?-i:GBp|GBX))\b",
     re.IGNORECASE,
 )
-"""In a title or a note: it says that the numbers count something else than whole units."""
+"""Matches a title or note which says that numbers are not in whole units."""
 MONEY: Final = re.compile(r"[元€£$]|\b[A-Z]{3,4}\b|(?i:amount|betr[aä]g|pence|cent)")
 NOMINAL: Final = re.compile(r"nominal|face|\bpar\b|nennwert|面", re.IGNORECASE)
-"""In the header of a quantity: it counts money."""
+"""Matches the header of a quantity that is a nominal amount of money."""
 CANCELLATIONS: Final = re.compile(r"\bcancel|\bvoid(?:ed)?\b|\bstorn|已?(?:撤销|作废|冲正)", re.IGNORECASE)
-"""In a title, a sheet's name or a remark: the rows may be no new trades."""
+"""Matches a title, sheet name or remark which suggests that the rows are not new trades."""
 TOTAL: Final = re.compile(
     r"(?P<part>\bsub-? ?totals?\b|zwischensumme|übertrag|小计)"
     r"|\b(?:grand )?totals?\b|\bsum\b|\b(?:gesamt|end)?(?:summe|ergebnis)\b|\b(?:ins)?gesamt\b|[合总共] *计|汇总",
@@ -241,11 +241,11 @@ UTC_OFFSETS: Final = {
     "SGT": 8,
     "JST": 9,
 }
-"""In hours. CST and IST each name several zones."""
+"""The UTC offsets of zone names, in hours. CST and IST are omitted, since each names several zones."""
 
 
 class Unit(NamedTuple):
-    """What a header or a cell says of a number: the currencies that it may be in, and a power of ten to multiply by.
+    """The unit that a header or a cell gives a number: its possible currencies, and a power of ten to multiply by.
 
     The first currency applies if nothing else names one; it is "" for a sign that several share.
     """

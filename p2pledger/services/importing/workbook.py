@@ -51,7 +51,9 @@ _STRUCK_TEXT: Final = "\0"
 
 
 class Worksheet(NamedTuple):
-    """``rows`` are those that are not empty, each with its number, and with ``hidden`` or ``struck through`` if it is.
+    """One sheet of a workbook.
+
+    ``rows`` are those that are not empty, each with its number, and with ``hidden`` or ``struck through`` if it is.
 
     ``hidden_columns`` has their positions, once the first row has been read.
     """
@@ -63,7 +65,7 @@ class Worksheet(NamedTuple):
 
 
 class _Book(NamedTuple):
-    """What all sheets share. ``labels`` and ``struck`` are by style. ``calculation`` has the attributes of calcPr."""
+    """The data that all sheets share. ``labels`` and ``struck`` are by style. ``calculation``: attributes of calcPr."""
 
     epoch: datetime
     dates: set[int]
@@ -74,7 +76,7 @@ class _Book(NamedTuple):
 
 
 def require_openpyxl() -> None:
-    """Raises InvalidInput ``missing_extra``. openpyxl refuses XML entities only if defusedxml is there."""
+    """Raise InvalidInput ``missing_extra`` without openpyxl, or the defusedxml by which it refuses entities."""
     if missing := [name for name in ("openpyxl", "defusedxml") if find_spec(name) is None]:
         hint = "Run pip install '.[xlsx]' in the clone. CSV files work without it"
         raise InvalidInput(f"a workbook needs {' and '.join(missing)}", hint=hint, code="missing_extra")
@@ -176,7 +178,7 @@ class _SharedStrings:
 
 @contextmanager
 def _translated() -> Iterator[None]:
-    """openpyxl raises whatever a damaged file leads to, and warns of features that do not concern the cells."""
+    """Turn openpyxl's various errors for a damaged file into ValueError, and silence its irrelevant warnings."""
     try:
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", module="openpyxl")
@@ -189,7 +191,7 @@ def _translated() -> Iterator[None]:
 
 
 def _check_sizes(path: Path) -> None:
-    """zipfile never unpacks more than a part declares. Of the parts that are no sheets, most are read whole."""
+    """Refuse a workbook whose parts declare too large a size. zipfile never unpacks more than a part declares."""
     with zipfile.ZipFile(path) as archive:
         parts = archive.infolist()
     unpacked = sum(part.file_size for part in parts)
@@ -230,7 +232,7 @@ def _is_hidden(element: Any, size: str) -> bool:
 def _rows(
     archive: zipfile.ZipFile, part: str, book: _Book, strings: Any, hidden_columns: list[range]
 ) -> Iterator[tuple[int, list[Cell], str]]:
-    """A formula is read as its stored result. openpyxl has no public way to decode one row."""
+    """Yield a sheet's rows, reading a formula as its stored result. openpyxl has no public way to decode one row."""
     from openpyxl.worksheet._reader import WorkSheetParser
 
     with _translated(), archive.open(part) as source:

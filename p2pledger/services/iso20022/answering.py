@@ -27,7 +27,9 @@ __all__ = ["Answers"]
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """``may_see`` says which messages of the inbox are for this reader; ``client`` follows the ledger's own rule.
+    """Builds the answers to one reader's messages.
+
+    ``may_see`` says which messages of the inbox are for this reader; ``client`` follows the ledger's own rule.
 
     An instruction is named by its TxId, its reference or the first digits of its identifier. ``account`` is the side
     that the answer is for; empty: its maker. InvalidInput ``unknown_instruction`` suggests the nearest name.
@@ -42,7 +44,7 @@ class Answers:
     """How far the clocks of a development cluster are ahead of the machine's."""
 
     async def status(self, text: str, account: bytes = b"") -> bytes:
-        """A sese.024. A message that has not entered gets its rejection."""
+        """Return a status advice (sese.024), or the rejection of a message that has not entered the ledger."""
         found = await self._find(text, account)
         if isinstance(found, Message):
             return rejection(found, self.settings)

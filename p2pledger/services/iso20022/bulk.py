@@ -16,9 +16,9 @@ from p2pledger.services.iso20022.schemas import check_element, decoded, refuse_d
 MAX_FILE_BYTES: Final = 16 * 2**20
 MAX_MESSAGES: Final = MOST_OPEN
 _MAX_NAMES: Final = 10_000
-"""Distinct names of elements and attributes. The parser keeps each of them."""
+"""The maximum number of distinct element and attribute names, since the parser keeps each."""
 _MAX_NAMESPACES: Final = 32
-"""Declared around a message. They are copied into each message that uses them."""
+"""The maximum number of namespaces declared around a message. They are copied into each message that uses them."""
 _CHUNK_BYTES: Final = 65_536
 
 
@@ -32,7 +32,10 @@ def split(data: bytes) -> list[bytes]:
 
 
 class _Splitter:
-    """``_open``: the name and the namespace declarations of each open element outside the messages."""
+    """Finds the messages in a bulk file.
+
+    ``_open``: the name and the namespace declarations of each open element outside the messages.
+    """
 
     def __init__(self, data: bytes) -> None:
         self._data, self._parser = data, ParserCreate("utf-8")

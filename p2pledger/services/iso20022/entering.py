@@ -80,7 +80,7 @@ def instruction_id(account: bytes, tx_id: str) -> bytes:
 
 
 async def find_instruction(client: Questions, identifier: bytes) -> InstructionStatement | None:
-    """None if the ledger has no such instruction. RequestFailed ``retired`` if it has retired and no index answers."""
+    """Return an instruction, or None. Raises RequestFailed ``retired`` if it has retired and no index answers."""
     try:
         return (await client.instruction(identifier)).statement
     except RequestFailed as error:
@@ -99,7 +99,10 @@ async def parts_of(client: Questions, whole: InstructionStatement) -> list[Instr
 
 @dataclass(frozen=True, slots=True)
 class Processed:
-    """``outcome`` is entered, duplicate or queued. ``without_effect``: the elements that an entered one only stores."""
+    """The result of processing a message.
+
+    ``outcome`` is entered, duplicate or queued. ``without_effect``: the elements that an entered one only stores.
+    """
 
     outcome: str
     message: Message
@@ -108,7 +111,10 @@ class Processed:
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """``keys``: of the members, by name. ``calendars``: registers, calendars and successors. ``open`` makes one."""
+    """Enters messages on the ledger.
+
+    ``keys``: of the members, by name. ``calendars``: registers, calendars and successors. ``open`` makes one.
+    """
 
     client: Client
     inbox: Inbox
@@ -118,11 +124,11 @@ class Gateway:
     calendars: TableReader
     rules_version: int
     _leis: dict[str, list[bytes]] = field(default_factory=dict, init=False, repr=False, compare=False)
-    """Read when the first message has an LEI."""
+    """Accounts by LEI, read when the first message has one."""
 
     @classmethod
     async def open(cls, client: Client, inbox: Inbox, settings: Settings, keys: Mapping[str, Keypair]) -> Gateway:
-        """With the names, assets and calendars of this moment."""
+        """Create a gateway with the ledger's present names, assets and calendars."""
         tables = {table: (await table_rows(client, [table]))[1][table] for table in map(int, _CALENDAR_TABLES)}
         standing = await read_standing(client)
         names = await Ledger(client, ()).names()
@@ -169,7 +175,7 @@ class Gateway:
         return Identifiers(self.settings, self.names, self._leis)
 
     async def _has_sent(self, message: Message, request: Request, account: bytes) -> bool:
-        """Whether these terms entered under other settings or another release. A rejection would deny that."""
+        """Return whether these terms entered under other settings or another release, and so must not be rejected."""
         identifier = instruction_id(account, request.tx_id)
         origin = self.inbox.origin_of(identifier)
         if origin is None or entered_request(self.inbox.body(origin.number)) != request:
@@ -178,7 +184,7 @@ class Gateway:
         return await self._has_entered(identifier)
 
     async def _enter(self, message: Message, request: Request, instruct: Instruct) -> bool:
-        """Whether it is new."""
+        """Submit a message's instruction, and return whether it is new."""
         operations: list[Operation] = [instruct]
         if request.pays and instruct.legs[-1].giver != instruct.by:
             operations.append(Affirm(instruct.id, instruct.legs[-1].giver, instruct.digest))
@@ -228,7 +234,7 @@ class Gateway:
         return True
 
     async def _is_there(self, request: Request, instruct: Instruct) -> bool:
-        """Whether the ledger has this instruction. Rejected where it has another under this TxId."""
+        """Return whether the ledger has this instruction. Raises Rejected if it has another under this TxId."""
         origin = self.inbox.origin_of(instruct.id)
         first = request if origin is None else entered_request(self.inbox.body(origin.number))
         try:
@@ -353,7 +359,7 @@ class Gateway:
 
 
 def _require_local_dates(request: Request, calendar: CalendarRow | None) -> None:
-    """A time in UTC hides its local date: midnight in Shanghai is 16:00 UTC on the day before.
+    """Reject a UTC time whose local date differs: midnight in Shanghai is 16:00 UTC on the day before.
 
     00:00:00 and 23:59:59 in UTC are common ways to write a date alone. Any other offset gives the sender's own date.
     """

@@ -69,7 +69,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """``element`` is a path, followed by the value where others are accepted."""
+    """A refused element. ``element`` is a path, followed by the value where others are accepted."""
 
     element: str
     why: str
@@ -104,7 +104,7 @@ def choice(*parts: Part | list[Part]) -> Group:
 
 
 def _occurring(name: str) -> tuple[str, int, float]:
-    """``Name`` is mandatory, ``Name?`` optional and ``Name*`` repeatable."""
+    """Parse an element's name and occurrence. ``Name`` is mandatory, ``Name?`` optional and ``Name*`` repeatable."""
     bare = name.rstrip("?*")
     return bare, *_OCCURRENCES[name[len(bare) :]]
 

@@ -28,7 +28,7 @@ async def parties_by_lei(client: Questions) -> dict[str, list[bytes]]:
 
 @dataclass(frozen=True, slots=True)
 class Identifiers:
-    """Each method raises Rejected for an identifier that means nothing, or more than one thing."""
+    """Resolves a message's identifiers. Each method raises Rejected for an unknown or ambiguous one."""
 
     settings: Settings
     names: Names

@@ -27,7 +27,7 @@ __all__ = ["FOLDER", "MOST_BYTES", "MOST_OPEN", "Inbox", "Message", "exceptions"
 
 FOLDER: Final = "messages"
 MOST_BYTES: Final = 262_144
-"""Of one message."""
+"""The maximum size of one message."""
 MOST_OPEN: Final = 10_000
 _FORMAT: Final = 1
 _MOST_REASON: Final = 2_000
@@ -93,7 +93,7 @@ def _now_ms() -> int:
 
 
 class Inbox:
-    """Each change is durable when its method returns. StorageFailed where the disk does not take it."""
+    """The stored messages. Each change is durable when its method returns. Raises StorageFailed for a disk error."""
 
     def __init__(self, directory: Path, network_id: bytes) -> None:
         self.path = inbox_path(directory, network_id)
@@ -150,14 +150,14 @@ class Inbox:
         raise InvalidInput(f"{source} was not taken", why=why, hint=hint, code="queue_full")
 
     def get(self, number: int) -> Message:
-        """InvalidInput ``unknown_message``."""
+        """Return a message by its number. Raises InvalidInput ``unknown_message``."""
         for message in self._select("number = ?", number) if 0 < number < 2**63 else ():
             return message
         hint = "'p2pledger message queue --all' lists them"
         raise InvalidInput(f"there is no message {number}", hint=hint, code="unknown_message")
 
     def body(self, number: int) -> bytes:
-        """The bytes as they came."""
+        """Return a message's bytes as they were received."""
         return bytes(self._run("SELECT body FROM messages WHERE number = ?", self.get(number).number)[0][0])
 
     def messages(self, *, with_closed: bool = False) -> Iterator[Message]:
@@ -176,7 +176,7 @@ class Inbox:
         return next(iter(self._select("instruction = ? AND tx_id != '' ORDER BY number LIMIT 1", instruction)), None)
 
     def mark_sent(self, number: int, tx_id: str) -> None:
-        """It is about to be submitted."""
+        """Record that a message is about to be submitted."""
         self._run(
             "UPDATE messages SET status = 'open', code = '', tx_id = ?, changed_ms = ?, instruction = x'', "
             "reason = 'it was sent to the ledger and may have entered; a retry finds out' WHERE number = ?",
@@ -184,7 +184,7 @@ class Inbox:
         )
 
     def mark_entered(self, number: int, tx_id: str, account: bytes, instruction: bytes) -> Message:
-        """It is on the ledger."""
+        """Record that a message is on the ledger."""
         self._run(
             "UPDATE messages SET status = 'entered', code = '', reason = '', attempts = attempts + 1, changed_ms = ?, "
             "tx_id = ?, account = iif(sender = '', ?, account), instruction = ? WHERE number = ?",
@@ -201,7 +201,7 @@ class Inbox:
         )
 
     def mark_failed(self, number: int, tx_id: str, account: bytes, code: str, reason: str) -> Message:
-        """It stays in the queue, or comes back to it, for this reason."""
+        """Record why a message failed, and keep it in the exceptions queue or return it there."""
         self._run(
             "UPDATE messages SET status = 'open', code = ?, reason = ?, attempts = attempts + 1, changed_ms = ?, "
             "tx_id = ?, account = iif(sender = '', ?, account), instruction = x'' WHERE number = ?",

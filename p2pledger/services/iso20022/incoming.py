@@ -57,7 +57,7 @@ class Rejected(InvalidInput):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """``delivers`` and ``pays`` are said of ``account``. ``amount`` is None where it is free of payment."""
+    """A parsed sese.023. ``delivers`` and ``pays`` refer to ``account``. ``amount`` is None if free of payment."""
 
     tx_id: str
     common_id: str
@@ -77,7 +77,7 @@ class Request:
     settle_day: int
     on_hold: bool
     allows_parts: bool | None
-    """None leaves it to the account's standing consent."""
+    """Whether partial settlement is allowed. None leaves it to the account's standing consent."""
     transaction_type: str
     other_depositories: tuple[str, ...] = ()
     """Further names of the place of settlement or safekeeping. All must mean one register."""
@@ -126,7 +126,7 @@ class Envelope:
 
     @classmethod
     def open(cls, body: bytes) -> Envelope:
-        """Rejected unless the bytes are XML with one such Document."""
+        """Parse a file. Raises Rejected unless it is XML with exactly one supported Document."""
         if len(body) > MOST_BYTES:
             bulk = f"a well-formed bulk file of at most {MAX_FILE_BYTES // 2**20} MiB and {MAX_MESSAGES:,} messages"
             what = f"it has more than {MOST_BYTES:,} bytes and is not {bulk}; only its beginning is kept"
@@ -151,7 +151,7 @@ class Envelope:
         return next((_text(header, "BizMsgIdr")[:35] for header in self.headers), "")
 
     def check(self, schemas: Path | None = None) -> None:
-        """Rejected if it is a copy, contradicts its header, or breaks its schema in the folder ``schemas``."""
+        """Raise Rejected if the message is a copy, contradicts its header, or breaks its schema in ``schemas``."""
         message = message_of(self.document)
         for header in self.headers:
             for mark in ((each.text or "").strip() for each in _all(header, "CpyDplct")):
@@ -168,12 +168,12 @@ def _all(element: Element, path: str) -> list[Element]:
 
 
 def _text(element: Element, *paths: str, under: str = "") -> str:
-    """Of the first of these elements that is there."""
+    """Return the text of the first of these elements that is present."""
     return next(((found.text or "").strip() for path in paths for found in _all(element, under + path)), "")
 
 
 def read_document(body: bytes) -> Element:
-    """Rejected unless the bytes are XML with one sese.023 or sese.020 that is not a copy for information."""
+    """Return the Document of a sese.023 or sese.020. Raises Rejected for other bytes, and for an information copy."""
     envelope = Envelope.open(body)
     envelope.check()
     return envelope.document
@@ -196,7 +196,7 @@ def cancellation_in(body: bytes) -> Envelope | None:
 
 
 def read_cancellation(document: Element) -> Cancellation:
-    """Rejected where a sese.020 breaks its schema or has a refused element."""
+    """Parse a sese.020. Raises Rejected if it breaks its schema or has a refused element."""
     root, under = _accepted(document), "AcctOwnrTxId/SctiesSttlmTxId/"
     _require_one_account(root, "", "SAFE")
     quantity = _text(root, *_QUANTITY, under="TxDtls/SttlmQty/Qty/")
@@ -214,7 +214,7 @@ def read_cancellation(document: Element) -> Cancellation:
 
 
 def read_request(document: Element) -> Request:
-    """Rejected where it breaks its schema, lacks what the ledger needs, or asks for what the ledger cannot do."""
+    """Parse a sese.023. Raises Rejected if it breaks its schema, lacks required data, or asks for the unsupported."""
     root = _accepted(document)
     request = _request(root)
     _require_one_account(root, "QtyAndAcctDtls/", "SAFE")

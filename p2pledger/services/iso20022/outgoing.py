@@ -45,7 +45,7 @@ _SUB_BALANCES: Final = {"free": "AWAS", "locked": "BLOK", "settling": "PEND", "e
 _NO_REFERENCE: Final = "NONREF"
 _NO_REASON: Final = {"NoSpcfdRsn": "NORE"}
 _ISSUER: Final = "p2pledger"
-"""Of proprietary identifications."""
+"""The issuer named in proprietary identifications."""
 _Content = dict[str, Any]
 
 
@@ -171,7 +171,7 @@ class _Trade:
 
     @classmethod
     def of(cls, told: InstructionStatement, to: Recipient) -> _Trade:
-        """InvalidInput for other instructions, and for a recipient that neither delivers nor receives."""
+        """Extract the trade. Raises InvalidInput for other instructions, or a recipient that is neither side."""
         deliveries = [leg for leg in told.legs if is_security(leg.asset)]
         payments = [leg for leg in told.legs if leg not in deliveries]
         if len(deliveries) != 1 or len(payments) > 1:
@@ -202,7 +202,7 @@ class _Trade:
 
 
 def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = "") -> bytes:
-    """That an instruction has settled. ``settled``: the one whose legs moved, which may be its match or its part.
+    """Return a confirmation (sese.025). ``settled`` is the instruction whose legs moved: it, its match or its part.
 
     ``partial``: PAIN for a part, PARC for the rest after parts.
     InvalidInput ``not_settled``; ``not_expressible`` unless it is one delivery with at most one payment.
@@ -302,7 +302,7 @@ def _name(account: bytes, to: Recipient) -> str:
 
 
 def _account(account: bytes, to: Recipient) -> _Content:
-    """As the recipient called it, else by its party's name; by its 64 digits where that does not fit."""
+    """Identify an account as the recipient did, else by its party's name, or by its 64 digits if that does not fit."""
     name = to.request.account if to.request and account == to.account else _name(account, to)
     return {"SfkpgAcct/Id": name} if len(name) <= 35 else {"BlckChainAdrOrWllt/Id": account.hex()}
 

@@ -141,7 +141,7 @@ class _Wholes:
     entered: dict[tuple[bytes, int], set[bytes]]
 
     async def of(self, account: bytes, piece: InstructionStatement) -> bytes:
-        """Return the piece's own identifier if it is none, or the index no longer has that block."""
+        """Return the instruction that a piece was cut from; itself if it is whole or its entry block is pruned."""
         suffix = re.search(r"(/[0-9]{1,9})+\Z", piece.line.reference)
         numbers = [int(each) for each in suffix[0].split("/")[1:]] if suffix else []
         height = next(each.height for each in piece.moments if each.name == "entry")
@@ -292,7 +292,7 @@ def _type_of(moved: Moved) -> str:
 
 
 def _amount(money: str, amount: Decimal, *, pays: bool) -> _Content | None:
-    """None for an amount that the standard cannot express, which must not cost the whole statement."""
+    """Return an amount, or None if the standard cannot express it, so that the rest of the statement is still sent."""
     if amount != round(amount, AMOUNT.decimals):
         return None
     return {"Amt": {"@Ccy": money.partition("@")[0], "#": amount}, "CdtDbt": "DBIT" if pays else "CRDT"}

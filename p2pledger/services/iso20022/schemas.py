@@ -31,7 +31,7 @@ __all__ = ["ADVICE", "CONFIRMATION", "HOLDINGS", "INSTRUCTION", "faults_of", "pa
 
 MAX_DEPTH: Final = 64
 MAX_NAME_LENGTH: Final = 256
-"""Of an element, an attribute or a namespace. The parser copies a namespace into every name that uses it."""
+"""The maximum length of an element, attribute or namespace name. The parser copies a namespace into each name."""
 _NOT_CHARSETS: Final = ("idna", "punycode", "unicode-escape", "raw-unicode-escape")
 """Python's codecs that are not character sets. The first two take quadratic time."""
 _URN: Final = "urn:iso:std:iso:20022:tech:xsd:"
@@ -39,7 +39,7 @@ _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uff
 
 
 def require_packages() -> None:
-    """BadConfiguration ``missing_package`` without the extra ``messages``, which validation by ISO's schemas needs."""
+    """Raise BadConfiguration ``missing_package`` without the extra ``messages``, which ISO's schemas need."""
     if find_spec("lxml") is None:
         hint = "In a clone of p2pledger, run: pip install '.[messages]'"
         raise BadConfiguration("validation by schemas needs the package lxml", hint=hint, code="missing_package")
@@ -97,12 +97,12 @@ def decoded(data: bytes) -> str:
 
 
 def refuse_doctype(*declared: object) -> None:
-    """Without a DOCTYPE there are no entities."""
+    """Raise InvalidInput for a DOCTYPE, so that a document can declare no entities."""
     raise InvalidInput("it has a DOCTYPE, which ISO 20022 does not allow", code="bad_message")
 
 
 def check_element(name: str, attributes: Mapping[str, str], depth: int) -> None:
-    """InvalidInput ``bad_message`` if a start tag exceeds the limits."""
+    """Raise InvalidInput ``bad_message`` if a start tag exceeds the limits."""
     if depth > MAX_DEPTH:
         raise InvalidInput(f"it is nested more than {MAX_DEPTH} levels deep", code="bad_message")
     namespaces = [value for key, value in attributes.items() if key.partition(":")[0] == "xmlns"]

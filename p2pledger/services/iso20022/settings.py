@@ -21,12 +21,14 @@ __all__ = ["SETTINGS_FILE", "Settings"]
 SETTINGS_FILE: Final = f"{FOLDER}/settings.toml"
 _TABLES: Final = ("accounts", "registers", "face_values", "securities")
 _BIC: Final = re.compile("[A-Z]{6}[A-Z2-9][A-NP-Z0-9]([A-Z0-9]{3})?")
-"""Stricter than the schemas' pattern, which many account numbers fit."""
+"""Matches a BIC. It is stricter than the schemas' pattern, which many account numbers fit too."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``accounts``: BIC, IBAN or account number -> party or account. ``registers``: depository, ISIN or currency ->
+    """The gateway's translations and options.
+
+    ``accounts``: BIC, IBAN or account number -> party or account. ``registers``: depository, ISIN or currency ->
     register. ``face_values``: ISIN -> face amount of one unit. ``calendar`` None: that of the security's register.
 
     ``securities``: another identifier -> ISIN. ``versions``: outgoing versions to use instead of the defaults.
@@ -43,7 +45,7 @@ class Settings:
 
     @classmethod
     def load(cls, directory: Path) -> Settings:
-        """From a cluster's directory. BadConfiguration names what is wrong."""
+        """Load the settings from a cluster's directory. Raises BadConfiguration, naming the fault."""
         path = directory / SETTINGS_FILE
         if not path.exists():
             return cls()

@@ -72,7 +72,7 @@ class _Collection:
     money: bytes
     amount: int
     record_ms: int
-    """0 for a redemption."""
+    """The record time; 0 for a redemption."""
     in_notes: bool
     payer: bytes
     """The account that has the money: the pool's, or the keeper's if it was collected under rules version 5."""
@@ -88,7 +88,10 @@ class _Collection:
         return f"income {(self.id + account).hex()}"
 
     def is_public(self, claimant: _Claimant) -> bool:
-        """The keeper lodges no tickets, a pool receives no notes, and an opened note is public already."""
+        """Return whether a claimant must be paid in public.
+
+        The keeper lodges no tickets, a pool receives no notes, and an opened note is public already.
+        """
         return bool(claimant.note or claimant.account == self.collector or pooled_asset(claimant.account))
 
 

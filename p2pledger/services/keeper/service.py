@@ -56,8 +56,11 @@ _MAX_RETRY_S: Final = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """``address`` is published for wallets; by default where the service listens. ``quota`` is each account's requests
-    a minute. ``is_own_node`` promises that the client stays at a node of the keeper's."""
+    """The settings of a keeper's service.
+
+    ``address`` is published for wallets; by default where the service listens. ``quota`` is each account's requests
+    a minute. ``is_own_node`` promises that the client stays at a node of the keeper's.
+    """
 
     account: bytes
     keypairs: Sequence[Keypair]

@@ -227,7 +227,7 @@ class _Export:
             self._exercise["resulting_security_ids"], self._exercise = results, {}
 
     def _share_class(self, terms: operations.SetShareClass) -> None:
-        """OCF lets only the authorised shares and the conversion ratio change. Of other terms, the last are written."""
+        """Write a share class. OCF amends only authorised shares and conversion ratio; other terms are overwritten."""
         asset, identifier = terms.asset, asset_text(terms.asset)
         ratio = {"numerator": str(terms.numerator), "denominator": str(terms.denominator)}
         mechanism = {
@@ -361,7 +361,7 @@ class _Export:
             fields["comments"].append(text)
 
     def _leave(self, event: operations.RecordLeaver) -> None:
-        """The grant states the end of the window, so that every reader of the package lets it expire then."""
+        """Write a leaver's last exercise day as the grant's expiry, so that every reader of the package applies it."""
         fields = self._grants[event.grant]
         self._remark(fields, Remark.EXPIRY, f" {fields['expiration_date'] or day_text(LAST_DAY)}")
         fields["expiration_date"] = day_text(event.last_day) if event.last_day else None
@@ -406,7 +406,7 @@ class _Export:
         return fields
 
     def _pass_vesting(self, event: events.Certificates) -> None:
-        """A record outlives its certificate. The holder's next one lists the instalments that are left."""
+        """Pass the vesting of ended certificates to the holder's next one, which lists the remaining instalments."""
         books, today, heirs = self._replay.books, self._replay.day, dict[str, events.NewCertificate]()
         for label in [
             each for ended in event.ended for each in self._vesting_under.pop(ended, ()) if each in self._records

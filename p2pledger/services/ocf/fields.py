@@ -1,4 +1,4 @@
-"""What an import does with each field of OCF 1.2, and of the standard's later drafts.
+"""Lists how an import treats each field of OCF 1.2, and of the standard's later drafts.
 
     applied      it enters the journal. If the translation has not used it in an object, that object is refused
     descriptive  it changes no amount, date or owner on the ledger. It is accepted, and named as not kept
@@ -60,7 +60,7 @@ _APPROVALS: Final = "board_approval_date stockholder_approval_date"
 _RESULTS: Final = "resulting_security_ids:texts"
 _VESTING: Final = "vesting_terms_id vestings:[Vesting]"
 _TEMPLATE: Final = "vesting_template_id vesting_start_date"
-"""The draft of a second model of vesting."""
+"""The fields of the standard's draft for a second model of vesting."""
 _CANCELLATION: Final = _of_security("quantity:number! balance_security_id", "reason_text")
 _TRANSFER: Final = _of_security(f"quantity:number! balance_security_id {_RESULTS}", "consideration_text")
 _RETRACTION: Final = _of_security("", "reason_text")

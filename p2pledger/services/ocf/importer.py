@@ -162,7 +162,7 @@ class _Choices:
 
 
 class _Standing(Standing):
-    """The account of a new party also follows from the company, so that the import of another one recognises it."""
+    """Enters parties and assets. A new account also derives from the company, so other imports recognise it."""
 
     company = ""
 
@@ -288,7 +288,7 @@ class _Run:
                 raise item.error(f"{name}, a stakeholder of {company}, may be a namesake", hint=hint, code="name_taken")
 
     async def _party(self, item: Item, name: str, option: str, is_chosen: bool) -> str:
-        """Anybody can register a name, so a namesake gets shares only if its key is here or the user has chosen it."""
+        """Find or add a party. Anybody can register a name, so an existing one needs a local key or confirmation."""
         market = self._market
         if not 0 < len(name.encode()) <= 200:
             raise item.error("a party's name has 1 to 200 bytes", hint=f"Give another with {option}")
@@ -354,7 +354,7 @@ class _Run:
         )
 
     async def _table(self, company: bytes) -> CapTable | None:
-        """It reads as the company, which sees all stakes in a closed network too."""
+        """Return the company's cap table, or None. It reads as the company, which always sees all stakes."""
         market = self._market
         if company in market.absent:
             return None

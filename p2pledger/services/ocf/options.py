@@ -53,12 +53,15 @@ _OPTION_TYPES: Final = {"ISO": GrantKind.OPTION_ISO, "NSO": GrantKind.OPTION_NSO
 
 
 def is_appreciation_right(issuance: Item) -> bool:
-    """They are no claim to a number of shares."""
+    """Return whether an issuance is a stock appreciation right, which is not a claim to a number of shares."""
     return issuance.values.get("compensation_type") in ("CSAR", "SSAR")
 
 
 class Options:
-    """``labels``: the grants so far, by their ``security_id``. ``predecessors``: those of balances and transfers."""
+    """Translates equity compensation.
+
+    ``labels``: the grants so far, by their ``security_id``. ``predecessors``: those of balances and transfers.
+    """
 
     def __init__(self, recorder: Recorder, stock: Stock, pools: Pools, schedules: Schedules) -> None:
         self._recorder, self._stock, self._package = recorder, stock, recorder.package
@@ -106,7 +109,7 @@ class Options:
         return tuple(ExerciseWindow(*each) for each in sorted(windows))
 
     def grant(self, item: Item, former_expiry: int | None) -> list[str]:
-        """``former_expiry``: the expiry as granted, if the issuance states that after the holder has left."""
+        """Translate a grant. ``former_expiry`` is its original expiry, if the issuance states a leaver's instead."""
         recorder, security = self._recorder, item.text("security_id")
         decimals, kind = recorder.decimals[self._class(item)], item.choice("compensation_type", GrantKind.__members__)
         stated = _OPTION_TYPES.get(item.text("option_grant_type", ""), kind)
@@ -162,7 +165,7 @@ class Options:
         self._recorder.record_vesting(item, event)
 
     def reprice(self, item: Item) -> None:
-        """A grant never changes its price, so its outstanding options become a new one with the same instalments."""
+        """Translate a repricing as a new grant of the outstanding options, since a grant's price never changes."""
         recorder, security = self._recorder, item.text("security_id")
         row, (price, money) = self._row(security), self._price(item, "new_exercise_price")
         if not row.outstanding:

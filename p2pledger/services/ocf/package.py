@@ -201,7 +201,9 @@ class Item:
 
 @dataclass(slots=True)
 class Package:
-    """``items``: the objects of each kind of ``FILES``, and ``files`` the manifest and the files that hold them.
+    """An OCF package that has been read.
+
+    ``items``: the objects of each kind of ``FILES``, and ``files`` the manifest and the files that hold them.
 
     ``omitted`` names what the ledger does not keep. ``errors`` are collected, so that one run reports them all.
     ``ignored``: the fields that the user accepts to lose.

@@ -78,7 +78,7 @@ class Recorder:
                 if self.issuances.setdefault(item.text("security_id"), item) is not item:
                     raise not_adding_up(item, f"security {item.text('security_id')} is issued twice")
         self.decimals = self._decimals()
-        """By the identifier of a class."""
+        """The decimals of each class, by its identifier."""
         self.replay = Replay(identities.company, {identities.asset(name): each for name, each in self.decimals.items()})
         self.entries: list[PastEntry] = []
         self._created: set[str] = set()
@@ -138,14 +138,14 @@ class Recorder:
             raise not_adding_up(item, refusal.rule or refusal.what.rstrip(".")) from None
 
     def record_vesting(self, item: Item, event: RecordVesting | VestRecord) -> None:
-        """By the standard, an event that comes too late, or off the path of the terms, vests nothing."""
+        """Record a vesting event. By the standard, one that is late or off the terms' path vests nothing."""
         try:
             self.record(item, event)
         except InvalidInput:
             self.package.warnings.add("a vesting event has no effect, by its security's terms or end", item.id)
 
     def note_date(self, item: Item, successor: Item, sources: Sequence[Item] = ()) -> None:
-        """Title passes with the transaction. A successor often keeps the date of one of its ``sources``.
+        """Check a successor's date. Title passes with the transaction, but it often keeps a date of its ``sources``.
 
         Any other date is a second date for the same change of title, unless the holder and the class stay the same.
         """
@@ -217,7 +217,7 @@ class Recorder:
         self.record(item, terms)
 
     def authorised(self, item: Item, field: str, name: str) -> int:
-        """The ledger's 0 is unlimited."""
+        """Return a class's authorised shares in smallest units, where 0 means unlimited."""
         self._limits[name] = item, field
         if (
             item.text(field) in ("UNLIMITED", "NOT APPLICABLE")

@@ -41,7 +41,7 @@ def is_recorded_earlier(issuance: Item) -> bool:
 
 
 class Records:
-    """``labels``: the records so far, by their ``security_id``."""
+    """Translates convertibles, warrants and stock vesting. ``labels``: the records so far, by their ``security_id``."""
 
     def __init__(self, recorder: Recorder, stock: Stock, schedules: Schedules) -> None:
         self._recorder, self._stock, self._schedules = recorder, stock, schedules
@@ -60,7 +60,7 @@ class Records:
         return row
 
     def _label(self, issuance: Item) -> str:
-        """As on the ledger, the label of an expired warrant is free."""
+        """Return a record's label. As on the ledger, the label of an expired warrant may be reused."""
         recorder, wanted = self._recorder, issuance.text("custom_id", "")
         if (row := record_of(recorder.replay.books, self._company, wanted)) and row.has_expired(recorder.replay.day):
             self._displaced[self._newest[wanted]] = row

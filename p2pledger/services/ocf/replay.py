@@ -50,7 +50,10 @@ class _Rows:
 
 
 class Replay:
-    """``decimals``: those of each share class. ``day`` is the date of the next event, and of the views."""
+    """A company's state, rebuilt from its journal.
+
+    ``decimals``: those of each share class. ``day`` is the date of the next event, and of the views.
+    """
 
     def __init__(self, company: bytes, decimals: Mapping[bytes, int]) -> None:
         self.company, self.day, self.books = company, 0, Books(_Rows())

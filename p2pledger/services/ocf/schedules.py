@@ -19,7 +19,10 @@ class Schedule(TypedDict):
 
 
 class Schedules:
-    """``starts``: the vesting starts by security. Those ``started_later`` have one that was recorded afterwards."""
+    """Finds the vesting schedules of securities.
+
+    ``starts``: the vesting starts by security. Those ``started_later`` have one that was recorded afterwards.
+    """
 
     def __init__(self, package: Package) -> None:
         self._package, self._terms = package, package.by_id("vesting_terms")

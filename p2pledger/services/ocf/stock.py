@@ -36,7 +36,7 @@ QUANTITY_FIELDS: Final = {
 
 
 class Stock:
-    """``live``: the certificates by their ``security_id``."""
+    """Translates stock transactions. ``live`` has the live certificates by their ``security_id``."""
 
     def __init__(self, recorder: Recorder, pools: Pools) -> None:
         self._recorder, self._pools, self._warnings = recorder, pools, recorder.package.warnings
@@ -50,7 +50,7 @@ class Stock:
     def _certificate(
         self, item: Item, security: str, sources: Sequence[Item] = (), balance_of: str = ""
     ) -> NewCertificate:
-        """``sources``: the transactions that give the certificate."""
+        """Create a security's certificate from its issuance. ``sources`` are the transactions that result in it."""
         recorder, issuance = self._recorder, self._recorder.issuances.get(security)
         if issuance is None or issuance.type != "TX_STOCK_ISSUANCE":
             raise not_adding_up(item, f"its successor {security} has no stock issuance")
@@ -70,7 +70,7 @@ class Stock:
         return self.live[security]
 
     def issue(self, item: Item) -> list[str]:
-        """Each method returns the securities that have become live."""
+        """Translate a stock issuance. Like the methods below, it returns the securities that have become live."""
         certificate = self._certificate(item, security := item.text("security_id"))
         self._recorder.record(item, Certificates(Occasion.ISSUE, (), (certificate,), _note(item)))
         if security in self.delivered_later:  # The pool was charged for the options.

@@ -25,7 +25,7 @@ class Remark(StrEnum):
     """The beginnings of the comments in which an export states what OCF 1.2 has no field for."""
 
     DECIMALS = "decimals: "
-    """of a class"""
+    """the decimals of a class"""
     RECORDED = "recorded on: "
     """a vesting start after its grant, a backdated vesting event, or the vesting of an older certificate"""
     UNCOUNTED = "warrants, convertibles or appreciation rights are left out since: "
@@ -71,7 +71,7 @@ def day_in_comment(item: Item, text: str) -> int:
 
 
 def remarked_day(item: Item, remark: Remark) -> int:
-    """Return 0 if there is no such remark."""
+    """Return the date in a remark, or 0 if there is no such remark."""
     return max((day_in_comment(item, each) for each in remarked(item, remark)), default=0)
 
 
@@ -196,7 +196,7 @@ def chain_of(dated: Sequence[tuple[int, int]]) -> tuple[VestingCondition, ...]:
 
 
 def written_condition(condition: VestingCondition, text: Callable[[int], str]) -> dict[str, Any]:
-    """``text`` formats smallest units."""
+    """Return a vesting condition in OCF form. ``text`` formats smallest units."""
     trigger: dict[str, Any] = {"type": _TRIGGERS[condition.trigger]}
     if condition.trigger is Trigger.DATE:
         trigger["date"] = day_text(condition.day)

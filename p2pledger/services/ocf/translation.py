@@ -246,7 +246,7 @@ class _Translation:
                     self._check_stakeholder(item)
 
     def _check_stakeholder(self, item: Item) -> None:
-        """Only a status change has the date of a leaving."""
+        """Check a stakeholder. One that has left with open awards needs a status change, which alone gives the date."""
         item.part("name").text("legal_name")
         has_left = item.choice("current_status", _STATUSES, "ACTIVE") is not None
         relationships = item.raw_texts("current_relationship") + item.raw_texts("current_relationships")
@@ -425,7 +425,7 @@ class _Translation:
             raise not_adding_up(item, f"{name} has no conversion right into a class")
 
     def _check_limits(self, day: int) -> None:
-        """An excess is the company's fault rather than that of its records, so it is only a warning."""
+        """Warn of exceeded share limits and pools. It is no error, since the records may be accurate."""
         recorder, warnings = self._recorder, self._package.warnings
         for name in recorder.classes:
             row = class_of(recorder.replay.books, recorder.identities.asset(name))

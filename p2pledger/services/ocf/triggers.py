@@ -87,7 +87,7 @@ def _words(trigger: Item) -> Iterator[str]:
 
 
 def _percent(item: Item, name: str) -> str:
-    """OCF writes a percentage as a fraction of 1, with or without the leading 0."""
+    """Format a percentage, which OCF writes as a fraction of 1, with or without the leading 0."""
     number: Fraction = item.derived(item.type, **{name: "0" + item.text(name)}).number(name)
     return f"{exact_text(100 * number)} %"
 

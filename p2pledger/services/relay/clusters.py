@@ -25,13 +25,16 @@ from p2pledger.services.relay.options import ClusterOptions
 SECURITIES: Final = "securities"
 CASH: Final = "cash"
 DOLLARS: Final = "USD@ICBC"
-"""Exists only on the cash ledger. Both have the sample assets of a cluster."""
+"""A money that exists only on the cash ledger. Both ledgers also have a cluster's sample assets."""
 _LINKED_WITHIN_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class LinkedClusters:
-    """``clusters`` has both networks by name. All their keys can sign through ``ledgers``."""
+    """Two linked development networks.
+
+    ``clusters`` has both networks by name. All their keys can sign through ``ledgers``.
+    """
 
     directory: Path
     clusters: Mapping[str, Cluster]
@@ -71,7 +74,7 @@ async def linked_clusters(
 
 
 async def _ledger_of(cluster: Cluster) -> Ledger:
-    """The session reads everything, also after the network is closed."""
+    """Open a ledger whose session may read everything, even in a closed network."""
     client, keypairs = await cluster.client(oversees=True), cluster.consortium.member_keys.values()
     key_files = partial(load_keys, cluster.directory)
     return Ledger(client, keypairs, lambda: cluster.ahead_ms, key_files=key_files, open_wallet=open_wallet)

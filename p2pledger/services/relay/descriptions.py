@@ -52,7 +52,10 @@ class Description:
 
     @classmethod
     def decode(cls, data: bytes, genesis_hash: str | None = None) -> Description:
-        """Raises PeerFault as ``check_finality`` does, and InvalidInput ``not_in_force`` before rules version 5."""
+        """Decode and verify a description.
+
+        Raises PeerFault as ``check_finality`` does, and InvalidInput ``not_in_force`` before rules version 5.
+        """
         finality, proof = check_finality(data, genesis_hash), FinalityProof.decode(data)
         chain = ValidatorChain(Genesis.decode(proof.genesis))
         for turn in proof.turns:

@@ -29,7 +29,7 @@ _VALID_S: Final = 1.0
 
 
 class LinkChecks:
-    """For the links between these ledgers, by their names."""
+    """Checks the links between ledgers, which are given by name."""
 
     def __init__(self, ledgers: Mapping[str, Ledger]) -> None:
         self._ledgers = ledgers

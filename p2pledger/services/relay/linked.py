@@ -334,7 +334,10 @@ class LinkedLedgers:
         return [*(Issue(leg.asset, leg.deliverer, leg.amount) for leg in issued), terms.earmark(part.ledger)]
 
     async def _status_on(self, on: str, trade: bytes, deadline_ms: int | None) -> tuple[PartStatus, CrossTrade | None]:
-        """Only after the deadline can a record outlast its vote, or retire."""
+        """Return a trade's status and record on one ledger.
+
+        Only after the deadline can a record outlast its vote, or retire.
+        """
         client, record, has_retired = self[on].client, None, False
         is_recent = deadline_ms is not None and await self._now_ms() <= deadline_ms
         with allow_stale() as marks:
@@ -376,7 +379,7 @@ class LinkedLedgers:
         return found[0]
 
     async def _all_labels(self) -> dict[bytes, str]:
-        """A ledger that is not connected has the name of its link."""
+        """Return the ledgers' names by hash. A ledger that is not connected gets the name of its link."""
         with allow_stale():
             answers = [await links_of(ledger.client) for ledger in self.ledgers.values()]
         return {link.ledger: link.name for answer in answers for link in answer.statement.lines} | self._labels

@@ -57,9 +57,9 @@ from p2pledger.services.relay.views import awaited_from, hash_of, links_of, next
 _log: Final = logging.getLogger("p2pledger.relay")
 
 _MAX_PROOFS: Final = 64
-"""Rows in one query ``proofs``."""
+"""The maximum number of rows in one query ``proofs``."""
 _MAX_PER_ROUND: Final = 1_024
-"""Votes, and refusals, of one round."""
+"""The maximum number of votes, and of refusals, in one round."""
 _MAX_UNCHECKED: Final = 1_024
 _ENVELOPE_BYTES: Final = 512
 """Bound on a transaction without its operations, for each signer."""

@@ -94,7 +94,7 @@ async def _has_calendar(ledger: Ledger, name: str) -> bool:
 
 
 def risks(terms: CrossTerms, labels: Mapping[bytes, str], names: Mapping[bytes, Names]) -> list[str]:
-    """Return what is unusual in the terms for the holder of the local keys. ``names`` has the connected ledgers."""
+    """Return warnings about unusual terms for the holder of the local keys. ``names`` has the connected ledgers."""
     own = {ledger: own_accounts(known) for ledger, known in names.items()}
     known = [part for part in terms.parts if part.ledger in own]
     delivering = [part for part in known if any(leg.deliverer in own[part.ledger] for leg in part.legs)]

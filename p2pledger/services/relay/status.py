@@ -29,7 +29,9 @@ class PartStatus:
 
 @dataclass(frozen=True, slots=True)
 class TradeStatus:
-    """``status`` is ``waiting``, ``settling`` or ``returning``, and in the end ``settled`` or ``returned``.
+    """The status of a trade on all its ledgers.
+
+    ``status`` is ``waiting``, ``settling`` or ``returning``, and in the end ``settled`` or ``returned``.
 
     It is ``expired`` if no ledger has earmarked by the deadline, ``retired`` if the ledgers no longer show the outcome,
     and ``split`` if a forced vote has split the trade.

@@ -55,7 +55,7 @@ def save_terms(terms: CrossTerms, path: str | Path) -> None:
 
 
 def load_terms(path: str | Path) -> CrossTerms:
-    """Raises InvalidInput ``no_file`` or ``bad_terms``."""
+    """Read a terms file. Raises InvalidInput ``no_file`` or ``bad_terms``."""
     try:
         data = read_input(Path(path), _MAX_FILE_BYTES)
         if not data.startswith(_HEAD):

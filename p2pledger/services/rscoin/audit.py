@@ -48,8 +48,11 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """``silent`` are the mintettes without a complete sealed log. ``short`` are the shards in which so many are silent
-    that a payment with a receipt may be missing. ``void`` are the ids of the committed payments that do not count."""
+    """The result of auditing a period.
+
+    ``silent`` are the mintettes without a complete sealed log. ``short`` are the shards in which so many are silent
+    that a payment with a receipt may be missing. ``void`` are the ids of the committed payments that do not count.
+    """
 
     notes: frozenset[bytes]
     payments: int

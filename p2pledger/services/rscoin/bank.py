@@ -67,7 +67,7 @@ def _shards(texts: Sequence[str]) -> list[MintetteAddress]:
 
 
 class Bank:
-    """``party`` is the issuer of the money. Mintettes are written ``KEY@HOST:PORT``."""
+    """The central bank's calls. ``party`` is the issuer of the money. Mintettes are written ``KEY@HOST:PORT``."""
 
     def __init__(self, party: Party, folder: str | Path, *, timeout_s: float = TIMEOUT_S) -> None:
         self._party, self._timeout_s = party, timeout_s

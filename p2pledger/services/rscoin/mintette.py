@@ -51,14 +51,14 @@ from p2pledger.services.rscoin.protocol import (
 
 
 class Answer(NamedTuple):
-    """``entry`` is empty if the log has not grown."""
+    """A reply, and the log entry to store before sending it. ``entry`` is empty if the log has not grown."""
 
     reply: Reply
     entry: bytes = b""
 
 
 class Mintette:
-    """``notes`` are the shard's at the start of the period, ascending. ``log`` is its own so far."""
+    """A mintette's state. ``notes`` are its shard's opening notes, ascending. ``log`` is its log so far."""
 
     def __init__(self, keypair: Keypair, period: Period, notes: Sequence[bytes], log: Iterable[bytes] = ()) -> None:
         self.period, self.is_sealed = period, False

@@ -58,7 +58,7 @@ class Party:
 
     @classmethod
     async def of(cls, ledger: Ledger, who: str, asset: str, *keypairs: Keypair) -> Party:
-        """Raises InvalidInput for an unknown name, or ``no_key`` if the keys cannot sign for the account."""
+        """Resolve a party. Raises InvalidInput for an unknown name, or ``no_key`` if the keys cannot sign for it."""
         client, names = ledger.client, await ledger.names(fresh=True)
         account = await account_named(client, names, who)
         return cls(
@@ -86,7 +86,7 @@ class Party:
             return None
 
     def period_of(self, scheme: RscoinScheme) -> Period:
-        """Raises InvalidInput ``no_rscoin`` if the scheme has ended."""
+        """Return a scheme's current period. Raises InvalidInput ``no_rscoin`` if the scheme has ended."""
         if not scheme.mintettes:
             raise InvalidInput("the central bank has ended the notes of this money", code="no_rscoin")
         return Period(self.scheme_id, scheme.period, scheme.mintettes, scheme.roots)

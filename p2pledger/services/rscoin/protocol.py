@@ -49,7 +49,7 @@ VOTE_BYTES: Final = len(VOTE) + NOTE_ID_BYTES + 32
 OPEN_LOAD: Final = 140_000
 """The load of its votes (``Batch.load``) up to which a mintette votes on any note."""
 RESERVED_NOTES: Final = 16_384
-"""Beyond ``OPEN_LOAD`` it votes only on opening notes that hold at least one part in so many of its shard's money."""
+"""Beyond ``OPEN_LOAD``, a mintette votes only on opening notes worth at least its shard's money divided by this."""
 MAX_LOAD: Final = OPEN_LOAD + MAX_STATEMENTS + 2 * RESERVED_NOTES
 MAX_LOG_BYTES: Final = 256 * 2**20
 """The most that ``MAX_LOAD`` in one shard adds to a log. All shards' payments may be committed in the same shard."""
@@ -351,7 +351,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """``refusal`` concerns the whole request, and ``refused`` single payments by id."""
+    """A mintette's reply. ``refusal`` concerns the whole request, and ``refused`` single payments by id."""
 
     refusal: Refusal | None = None
     batches: tuple[Batch, ...] = ()

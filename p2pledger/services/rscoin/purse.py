@@ -29,7 +29,7 @@ from p2pledger.services.rscoin.protocol import (
 )
 
 _KEPT_RECEIPTS: Final = 256
-"""Of earlier periods. An older payment stays only if it has a reference, so that ``once`` never pays twice."""
+"""The receipts kept from earlier periods. Older payments with a reference stay, so ``once`` never pays twice."""
 _WHERE_NOTES_ARE: Final = "A payment counts once its receipt is received, and an issue from the next period on"
 
 
@@ -63,7 +63,10 @@ class Sent:
 
 @dataclass(frozen=True, slots=True)
 class Purse:
-    """``notes`` can be spent. ``claims`` can be redeemed now, and ``maturing`` in the next period."""
+    """A wallet's notes and payments.
+
+    ``notes`` can be spent. ``claims`` can be redeemed now, and ``maturing`` in the next period.
+    """
 
     period: int = 0
     notes: tuple[bytes, ...] = ()

@@ -54,7 +54,7 @@ class Service:
         self._requests = self._refusals = 0
 
     async def check(self) -> Status:
-        """It is always ready, since the bank must reach it to open a period."""
+        """Return the service's status. It is always ready, since the bank must reach it to open a period."""
         if (mintette := self._mintette) is None or mintette.is_sealed:
             return serving("it has no open period: the central bank must open or resume one")
         return serving("its period is full: the central bank must close it" if mintette.fullness >= 1 else "")

@@ -38,8 +38,11 @@ from p2pledger.services.rscoin.purse import Purse, Sent, Status
 
 @dataclass(frozen=True, slots=True)
 class Balance:
-    """``pending`` are the inputs of payments without an outcome. ``redeemable`` can be collected now, and ``redeeming``
-    in the next period. ``key`` owns the notes. ``ends_ms`` is 0, or the time from which the bank may end them."""
+    """A wallet's balance.
+
+    ``pending`` are the inputs of payments without an outcome. ``redeemable`` can be collected now, and ``redeeming``
+    in the next period. ``key`` owns the notes. ``ends_ms`` is 0, or the time from which the bank may end them.
+    """
 
     period: int
     key: str
@@ -59,7 +62,7 @@ class Paid:
 
 
 def receipt_of(data: bytes) -> Receipt:
-    """Raises InvalidInput ``bad_receipt`` unless the bytes have the schema of a receipt."""
+    """Decode a receipt. Raises InvalidInput ``bad_receipt`` if it is malformed."""
     try:
         return decoded(Receipt, data)
     except PeerFault as fault:

@@ -35,7 +35,7 @@ from p2pledger.services.venues.steps import Kind, Report, Status, Step
 
 _PAGE: Final = 500
 _ATTEMPTS: Final = 3
-"""Of a transaction that expires before a block takes it."""
+"""The attempts for a transaction that expires before a block includes it."""
 
 
 async def apply_venues(
@@ -101,7 +101,7 @@ async def _forbidden(steps: Sequence[Step], market: Market) -> list[Problem]:
 
 
 class _Job(NamedTuple):
-    """``then_waits_for``: if it posts a draft, the party that must complete it."""
+    """The transaction of a step. ``then_waits_for``: if it posts a draft, the party that must complete it."""
 
     at: int
     operations: tuple[Operation, ...]

@@ -48,7 +48,7 @@ class Checklist:
     async def run(
         self, name: str, step: Callable[[], Awaitable[str]], advice: str = "", *, essential: bool = False
     ) -> None:
-        """``step`` returns what it has found, or raises. ``advice`` serves if its error has no hint."""
+        """Run and record one step, which returns its finding or raises. ``advice`` is used if its error has no hint."""
         if self._obstacle:
             self.checks.append(Check(name, Result.SKIPPED, f"it needs the step {self._obstacle}"))
             return

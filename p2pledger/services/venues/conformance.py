@@ -61,7 +61,7 @@ async def check_venue(
 
 
 def _with_accounts(entry: VenueEntry, tenant: TenantConfig | None) -> VenueEntry:
-    """The accounts for which sessions trade must have authorised the venue too."""
+    """Add the accounts for which FIX sessions trade to a venue's entry, since they must authorise the venue too."""
     trading = (each for each in (tenant.sessions if tenant else ()) if each.signs)
     named = [name for each in trading for name in each.accounts.values() if name not in (ALL, entry.name)]
     return replace(entry, accounts=(*entry.accounts, *named))
@@ -160,7 +160,7 @@ class _LedgerSteps:
         return "the keys here sign for the party"
 
     async def _session(self) -> str:
-        """A closed network shows a venue its members and authorities only in its own session."""
+        """Open the venue's own session. Only there does a closed network show it its members and authorisations."""
         self._market.client = self._client = await self._nursery.start(self._hold, self._entry.name)
         return "it can read and send"
 

@@ -59,7 +59,10 @@ class VenueEntry:
 
 @dataclass(frozen=True, slots=True)
 class VenueFile:
-    """``calendars`` has the fields of ``set_calendar`` by name. A value of the wrong kind is left out as a problem."""
+    """A parsed venue file.
+
+    ``calendars`` has the fields of ``set_calendar`` by name. A value of the wrong kind is left out as a problem.
+    """
 
     path: Path
     calendars: Mapping[str, Mapping[str, Any]]

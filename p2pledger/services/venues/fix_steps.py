@@ -48,8 +48,11 @@ _FindBook: TypeAlias = Callable[[str], Awaitable[tuple[BookLine, int]]]
 
 @dataclass(frozen=True, slots=True)
 class FixOptions:
-    """``config``: the gateway's own file, if it has one. ``host``, ``port`` and ``authority`` replace what the
-    configuration implies. ``certificate``: the client's, with its key, in one PEM file. ``book``: for a real order."""
+    """The options of the FIX steps.
+
+    ``config``: the gateway's own file, if it has one. ``host``, ``port`` and ``authority`` replace what the
+    configuration implies. ``certificate``: the client's, with its key, in one PEM file. ``book``: for a real order.
+    """
 
     config: Path | None = None
     password: str = field(default="", repr=False)
@@ -61,7 +64,7 @@ class FixOptions:
 
 
 class FixSteps:
-    """Run ``configuration`` first."""
+    """The FIX steps of a conformance test. Run ``configuration`` first."""
 
     _config: Config
     _own: SessionConfig
@@ -164,7 +167,7 @@ class FixSteps:
         return f"{stream.version()}" if isinstance(stream, trio.SSLStream) else "none: the gateway is on loopback"
 
     async def _credentials(self) -> str:
-        """The gateway refuses wrong credentials without an answer, so they are compared with its settings here."""
+        """Check the credentials against the gateway's settings, since it refuses wrong ones without an answer."""
         password, certificate = self._options.password, None
         if path := self._options.certificate:
             try:

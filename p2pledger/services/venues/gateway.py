@@ -59,7 +59,7 @@ def gateway_problems(file: VenueFile, venues: Iterable[VenueEntry]) -> Iterator[
 
 
 def _tenant(file: VenueFile, entry: VenueEntry) -> dict[str, Any]:
-    """The CompID is by default the MIC, and the key that of the venue's name in the ledger's directory."""
+    """Return a venue's tenant. The CompID defaults to the MIC, and the key to the venue's in the ledger's directory."""
     defaults = {"comp_id": entry.mic or entry.name}
     if isinstance(ledger := file.gateway.get("ledger"), dict) and isinstance(ledger.get("directory"), str):
         defaults["key"] = str(key_path(Path(ledger["directory"]) / "keys", entry.name))

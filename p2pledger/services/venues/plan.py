@@ -47,7 +47,7 @@ from p2pledger.services.venues.terms import book_change, book_of, calendar_chang
 _TABLES: Final = (Table.ASSETS, Table.CALENDARS, Table.VENUES)
 _UNKNOWN: Final = "set; its present state is hidden"
 _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
-"""What a step makes: a party, a calendar, or a venue's right to a security."""
+"""The result of a step: a party, a calendar, or a venue's right to a security."""
 
 
 def require_exchange(market: Market) -> None:
@@ -58,14 +58,14 @@ def require_exchange(market: Market) -> None:
 
 
 class Plan:
-    """Call ``make`` first. A step that differs from the ledger is READY, whoever has to sign it."""
+    """The steps for a venue file. Call ``make`` first. A step that differs from the ledger is READY, whoever signs."""
 
     def __init__(self, file: VenueFile, market: Market, *, prune: bool = False) -> None:
         self._file, self._market, self._client, self._prune = file, market, market.client, prune
         self.steps: list[Step] = []
         self.problems = list(file.problems)
         self.accounts: dict[str, bytes] = {}
-        """Of the venues, also of those that are not registered yet."""
+        """The venues' accounts by name, including venues that are not registered yet."""
         self.new_keys: list[KeyFile] = []
         self._names = Names()
         self._tables: dict[int, dict[bytes, bytes]] = {}
@@ -291,7 +291,7 @@ class Plan:
             self._add_extra(entry.name, Kind.MEMBER, market.name(party), "end the membership", ending, venue)
 
     async def _authorities(self, entry: VenueEntry, venue: bytes, is_new: bool) -> None:
-        """An account that has authorised a venue beyond the file is not the file's business."""
+        """Plan the listed accounts' authorisations of a venue. Authorisations by other accounts are left alone."""
         wanted = []
         for name in entry.accounts:
             with self._entry(entry.name, "accounts"):

@@ -30,7 +30,7 @@ class Status(StrEnum):
     """It would be sent from here. Only a dry run ends with such steps."""
     DONE = "done"
     WAITING = "waiting"
-    """For the run of another party."""
+    """It waits for another party to run the file."""
     EXTRA = "extra"
     """It is only on the ledger, and stays there unless the run prunes."""
     HIDDEN = "hidden"
@@ -40,7 +40,10 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class StepLine:
-    """``change`` is the difference from the ledger. ``waits_for`` names the parties that must run the file next."""
+    """A step as it is reported.
+
+    ``change`` is the difference from the ledger. ``waits_for`` names the parties that must run the file next.
+    """
 
     venue: str
     kind: Kind

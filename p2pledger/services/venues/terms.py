@@ -24,7 +24,7 @@ _MAX_SHOWN: Final = 60
 
 
 def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int) -> SetCalendar:
-    """Raises InvalidInput, or Refused as the ledger would."""
+    """Parse and validate a calendar. Raises InvalidInput, or Refused as the ledger would."""
     given, _ = with_offsets("set_calendar", _with(fields, name=name), now_ms)
     calendar = cast("SetCalendar", operation_of("set_calendar", given, names))
     require_sound(calendar)
@@ -32,7 +32,7 @@ def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int)
 
 
 def calendar_change(wanted: SetCalendar, row: CalendarRow, names: Names, now_ms: int) -> str:
-    """Return what differs from now on. A zone that is looked up later reaches further ahead, which is no difference."""
+    """Describe how a calendar differs from now on. Offsets that only reach further ahead are no difference."""
     present = SetCalendar(wanted.by, *(getattr(row, field.name) for field in SetCalendar.form[1:]))
     present, wanted = _from(present, now_ms), _from(wanted, now_ms)
     if len(row.offset_changes) == MOST_OFFSET_CHANGES and present.offset_changes:
@@ -47,7 +47,7 @@ def _from(calendar: SetCalendar, now_ms: int) -> SetCalendar:
 
 
 def book_of(venue: bytes, symbol: str, fields: Mapping[str, Any], names: Names) -> SetBook:
-    """Raises InvalidInput."""
+    """Parse a book's terms. Raises InvalidInput."""
     given = _with(fields, venue=venue.hex(), symbol=symbol)
     if isinstance(timetable := given.get("timetable"), list):
         given["timetable"] = [entry.split() if isinstance(entry, str) else entry for entry in timetable]

@@ -103,7 +103,7 @@ class Answers:
         return Response(written, 200, headers, "application/json")
 
     async def _admit(self, reader: _Reader, token: Token | None) -> None:
-        """InvalidInput ``no_member``. Only a key that the index does not know yet has to wait for it."""
+        """Raise InvalidInput ``no_member`` unless the key is admitted. Only a key that is new waits for the index."""
         if token in self._checks:  # Concurrent requests share a check that succeeds.
             await self._checks[token].wait()
         if (now_s := trio.current_time()) < self._admitted_until_s.get(token, now_s):

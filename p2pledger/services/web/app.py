@@ -87,7 +87,7 @@ RESOURCES: Final = (
 
 
 def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, *, at_once: int) -> ASGIApp:
-    """``at_once`` is the number of responses that are computed concurrently."""
+    """Create the ASGI application. ``at_once`` is the number of responses that are computed concurrently."""
     answers = Answers(shelf, desk, tray, live, at_once)
     network_id, node = shelf.network_id, shelf.config.name
 
@@ -124,7 +124,7 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
         return await live.stream(request, token, client)
 
     async def health(request: Request) -> Response:
-        """It needs no token, so it names no validator and no block."""
+        """Report the node's health. It needs no token, so it names no validator and no block."""
         is_healthy, state = await desk.health()
         told = {"schema": "p2pledger.web.health/1", "ok": is_healthy, "state": state}
         return JSONResponse(told, 200 if is_healthy else 503, {"Cache-Control": "no-store"})

@@ -55,7 +55,7 @@ from p2pledger.services.web.resources import Limit, Resource, read
 MAX_ROWS: Final = 10_000
 """Rows read for one kind."""
 MAX_INSTRUCTION_ROWS: Final = 250_000
-"""The same for the two kinds of instruction, which decode few of the rows. They are searched last."""
+"""The row budget for the two kinds of instruction, which decode few of the rows. They are searched last."""
 _HINDRANCES: Final = re.compile(
     "|".join(reason for reason in IsoReason if reason not in IN_TIME).encode()
     + rb"|(?:FUTU|CYCL)(?!\xa0([\x00-\x7f])\1)"
@@ -209,7 +209,7 @@ def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items
 
 
 def _recoveries(look: Look, own: _Own) -> _Items:
-    """A change of keys or guardians that the owner did not ask for must be cancelled before its time lock ends."""
+    """Yield pending changes of keys or guardians, so that an owner can cancel one before its time lock ends."""
     recoveries = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(PENDING_RECOVERIES, own))
     changes = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(GUARDIANS_CHANGES, own))
     for account, effective_ms in chain(recoveries, changes):

@@ -46,7 +46,7 @@ class BlockLine:
 
 @dataclass(frozen=True, slots=True)
 class Blocks:
-    """The newest first."""
+    """A page of blocks, the newest first."""
 
     lines: tuple[BlockLine, ...]
     next: str
@@ -54,7 +54,7 @@ class Blocks:
 
 @dataclass(frozen=True, slots=True)
 class BlockAnswer:
-    """``state_root`` and ``receipts_root`` are those after the block before; the next header has its own."""
+    """A block. ``state_root`` and ``receipts_root`` are its parent's results; its own are in the next header."""
 
     block: BlockLine
     parent: bytes
@@ -77,8 +77,11 @@ class OperationLine:
 
 @dataclass(frozen=True, slots=True)
 class TransactionLine:
-    """``code`` is the outcome, and ``reason`` its description. ``refused_operation`` counts from 0. ``rule`` names the
-    rule or guard that refused it, if any."""
+    """A transaction of a block.
+
+    ``code`` is the outcome, and ``reason`` its description. ``refused_operation`` counts from 0. ``rule`` names the
+    rule or guard that refused it, if any.
+    """
 
     index: int
     id: bytes
@@ -102,8 +105,11 @@ class Transactions:
 
 @dataclass(frozen=True, slots=True)
 class TransactionAnswer:
-    """``transaction`` is null if it concerns other parties: then only its outcome is given. ``signed_for`` lists the
-    readable accounts that it needed, and whose keys have signed it."""
+    """The outcome of a transaction.
+
+    ``transaction`` is null if it concerns other parties: then only its outcome is given. ``signed_for`` lists the
+    readable accounts that it needed, and whose keys have signed it.
+    """
 
     id: bytes
     code: str

@@ -33,8 +33,11 @@ _HISTORY_PAGE: Final = 25
 
 @dataclass(frozen=True, slots=True)
 class ShareTerms:
-    """``company`` is empty unless the asset is a class of a cap table. ``sales`` are those that await a decision of
-    the company or the holders, as far as the reader may see them."""
+    """A share's company, restrictions and open sales.
+
+    ``company`` is empty unless the asset is a class of a cap table. ``sales`` are those that await a decision of
+    the company or the holders, as far as the reader may see them.
+    """
 
     company: bytes
     restrictions: Restrictions | None
@@ -52,7 +55,7 @@ class CompanyHistory:
 
 @dataclass(frozen=True, slots=True)
 class _Viewer:
-    """A read context in the place of a client. It leaves half of the time limit for work on its answers."""
+    """Adapts a read context to the client's interface. It leaves half of the time limit for processing answers."""
 
     look: Look
 
@@ -100,7 +103,7 @@ def vesting(look: Look, company: Account, label: Label) -> Vesting:
 
 
 def certificate_chain(look: Look, company: Account, label: Label) -> Chain:
-    """A share certificate with all that it comes from, and all that have come from it."""
+    """A share certificate with all its predecessors and successors."""
     return _asked(look, lambda source: chain_of(source, company, label)).statement
 
 

@@ -36,18 +36,18 @@ from p2pledger.services.web.problems import Problematic, response_to
 
 MAX_CONNECTIONS: Final = 512
 MAX_HEAD_BYTES: Final = 65_536
-"""Of the request line and the headers."""
+"""The maximum size of the request line and the headers."""
 MAX_HEADERS: Final = 128
 MAX_CHUNKS: Final = 4_096
-"""Of a request's body: each costs processor time, however small it is."""
+"""The maximum number of chunks in a request's body. Each costs processor time, however small it is."""
 MAX_HELD_BYTES: Final = 64 * 2**20
-"""Of the bodies and responses of all connections that wait for their clients."""
+"""The maximum total size of the bodies and responses of connections that wait for their clients."""
 HEAD_WITHIN_S: Final = 10.0
-"""From the start of a connection, or the previous response, to the end of the headers."""
+"""The time from the start of a connection, or the previous response, to the end of the headers."""
 PROXY_IDLE_S: Final = 120.0
-"""For a trusted proxy to begin its next request. It must close first, or a request could cross our close."""
+"""How long a trusted proxy's connection may be idle. The proxy must close first, or a request could be lost."""
 STALLED_S: Final = 300.0
-"""For the client to take one write of a response."""
+"""How long the client may take to accept one write of a response."""
 _WRITE_BYTES: Final = 65_536
 _READ_BYTES: Final = 16_384
 _LINGER_S: Final = 5.0
@@ -143,7 +143,7 @@ def _busy() -> bytes:
 
 @lru_cache(32)
 def _response(status: int, headers: tuple[tuple[bytes, bytes], ...], now_s: int) -> h11.Response:
-    """Validating headers is a large part of a small response's cost, and the outcomes of one second have the same."""
+    """Build a response head. It is cached, since validating headers is costly and many share theirs within a second."""
     dated = [*headers, (b"date", formatdate(now_s, usegmt=True).encode())]
     return h11.Response(status_code=status, headers=dated, reason=responses.get(status, ""))
 
@@ -170,8 +170,11 @@ def _origin_form(request: h11.Request) -> tuple[bytes, list[tuple[bytes, bytes]]
 
 
 class _Connection:
-    """``waits`` counts the reads and writes in progress that the client can delay. ``since_s`` is when the present
-    head, body or part of a response began: a client cannot renew it by sending or taking single bytes."""
+    """One client's connection.
+
+    ``waits`` counts the reads and writes in progress that the client can delay. ``since_s`` is when the present
+    head, body or part of a response began: a client cannot renew it by sending or taking single bytes.
+    """
 
     def __init__(self, server: _Server, stream: trio.SocketStream) -> None:
         self._server, self._stream = server, stream

@@ -135,7 +135,7 @@ def contracts(look: Look, who: Account) -> Contracts:
 
 @dataclass(frozen=True, slots=True)
 class TrailTransaction:
-    """``refusal`` is empty if it succeeded."""
+    """A transaction in an audit trail. ``refusal`` is empty if it succeeded."""
 
     id: bytes
     operations: tuple[str, ...]

@@ -47,7 +47,7 @@ else:  # It has one more field for each kind of subject.
 
 @dataclass(frozen=True, slots=True)
 class OpenDecisions:
-    """``time_ms`` is the ledger's time, against which deadlines count."""
+    """A party's open decisions. ``time_ms`` is the ledger's time, against which deadlines count."""
 
     time_ms: int
     lines: tuple[OpenDecision, ...]

@@ -38,7 +38,7 @@ class Waiting:
 
 
 class Tray:
-    """``folder`` is created with the first draft. The store is thread-safe."""
+    """A thread-safe store of drafts. ``folder`` is created with the first draft."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -37,7 +37,7 @@ __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures")
-"""A draft file has them, and a JSON body cannot."""
+"""The terms that a draft file has, and that a JSON body cannot set."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
 
@@ -168,7 +168,7 @@ def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -
 
 
 async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
-    """From ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
+    """Parse the operations of ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
         given = parse_json(errand.body, make_object=unique_names)
         found = [(line["operation"], dict(line["fields"].items())) for line in given["operations"]]

@@ -27,7 +27,7 @@ _LOOK_S: Final = 0.02
 
 
 class Watch:
-    """Asks the node when somebody wants to know, and at most once a second."""
+    """Checks on demand whether the node and its index are current. It asks the node at most once a second."""
 
     def __init__(self, shelf: Shelf, desk: Desk) -> None:
         self._shelf, self._desk = shelf, desk
@@ -37,7 +37,7 @@ class Watch:
         self._samples: list[tuple[float, int]] = []
         """Recent times, each with the node's final height then."""
         self._height = -1
-        """Of the index, as it was last seen by a request that waits for it."""
+        """The index's height, as last seen by a waiting request."""
         self._next_block: trio.Event | None = None
         """Present while one request waits for the index's next block on behalf of all."""
 

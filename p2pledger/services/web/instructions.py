@@ -33,9 +33,12 @@ IN_TIME: Final = ("", "FUTU", "CYCL")
 
 @dataclass(frozen=True, slots=True)
 class InstructionAnswer:
-    """``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
+    """One instruction with its lifecycle.
+
+    ``forecast`` is the outcome if it settled now; null once it has ended. ``steps`` are the steps reached, out of
     entry, matched, irrevocable and final. ``block_steps`` are those of its settlement block. If ``retired``, it has
-    left the state, and ``/records`` proves it."""
+    left the state, and ``/records`` proves it.
+    """
 
     instruction: InstructionReasons
     forecast: Forecast | None

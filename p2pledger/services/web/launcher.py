@@ -26,7 +26,7 @@ _ADDRESS_FILE: Final = "explorer.address"
 _LOG_FILE: Final = "explorer.log"
 _PAUSE_S: Final = 1.0
 _BACKLOG: Final = 1_024
-"""Beyond it the kernel ignores a connection, and its client retries only after seconds."""
+"""The listen backlog. Beyond it the kernel ignores a connection, and its client retries only after seconds."""
 
 
 def is_installed() -> bool:
@@ -34,14 +34,14 @@ def is_installed() -> bool:
 
 
 def require_installed() -> None:
-    """InvalidInput ``missing_extra``."""
+    """Raise InvalidInput ``missing_extra`` unless the extra ``api`` is installed."""
     if not is_installed():
         hint = "Install it in a clone with: pip install '.[api]'"
         raise InvalidInput("the explorer needs starlette", hint=hint, code="missing_extra")
 
 
 def listening_on(host: str, port: int) -> socket.socket:
-    """InvalidInput ``no_port`` if the address cannot be bound."""
+    """Return a listening socket. Raises InvalidInput ``no_port`` if the address cannot be bound."""
     try:
         return listening_socket(host, port, _BACKLOG)
     except OSError as error:

@@ -45,7 +45,7 @@ _BLOCKS: Final = 200
 """The maximum number of blocks in one read."""
 _EVENTS: Final = 1_000
 _WHOLE_BLOCK: Final = 2**32
-"""More than an account has entries in any block."""
+"""A position after all of an account's entries in a block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class Live:
         self._limiter = trio.CapacityLimiter(1)
         self._news = trio.Event()
         self._streams: dict[str, list[trio.CancelScope]] = {}
-        """By client address, oldest first."""
+        """The open streams by client address, oldest first."""
         self._opened = trio.lowlevel.ParkingLot()
         self._is_over = False
 

@@ -66,7 +66,7 @@ class InstrumentAnswer:
 
 @dataclass(frozen=True, slots=True)
 class Holder:
-    """``free`` is available. ``locked`` is encumbered or under a controller."""
+    """A holder of an instrument. ``free`` is available, and ``locked`` is encumbered or under a controller."""
 
     account: bytes
     free: int
@@ -84,8 +84,11 @@ class Holders:
 
 @dataclass(frozen=True, slots=True)
 class Concentration:
-    """``largest`` lists the ten largest holders. ``herfindahl`` is the sum of the squared shares, from 0 to 1. If
-    ``is_whole`` is false, the time limit ended the count, and the figures cover the first ``holders`` accounts."""
+    """The concentration of an instrument's holdings.
+
+    ``largest`` lists the ten largest holders. ``herfindahl`` is the sum of the squared shares, from 0 to 1. If
+    ``is_whole`` is false, the time limit ended the count, and the figures cover the first ``holders`` accounts.
+    """
 
     asset: bytes
     decimals: int

@@ -33,8 +33,11 @@ _EVENTS_AT_ONCE: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class PartyAnswer:
-    """``owner`` is the account's party; empty if it has none, or the reader may not know it. ``accounts`` lists the
-    party's accounts that the reader may know."""
+    """A party or an account.
+
+    ``owner`` is the account's party; empty if it has none, or the reader may not know it. ``accounts`` lists the
+    party's accounts that the reader may know.
+    """
 
     account: bytes
     owner: bytes

@@ -16,7 +16,7 @@ __all__ = ["RESOURCES"]
 
 @dataclass(frozen=True, slots=True)
 class MessageLine:
-    """``code`` is an ISO 20022 rejection reason; empty if the message has not been validated yet."""
+    """An open ISO 20022 message. ``code`` is its rejection reason; empty if it has not been validated yet."""
 
     number: int
     received_ms: int

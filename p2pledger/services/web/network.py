@@ -20,9 +20,12 @@ __all__ = ["RESOURCES"]
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
+    """The status of the network and of this node.
+
+    ``final_height`` is the node's height, and ``at.height`` that of its index, which can be read. ``is_closed``:
     members read only their own business. ``all_because`` is the reason why you may read everything, or empty.
-    ``reader`` is the name in your token. The ledger's clock differs from the server's only in a development cluster."""
+    ``reader`` is the name in your token. The ledger's clock differs from the server's only in a development cluster.
+    """
 
     network: str
     network_id: bytes
@@ -61,7 +64,10 @@ class SeatedFrom:
 
 @dataclass(frozen=True, slots=True)
 class ValidatorsAnswer:
-    """``epoch`` is that of the newest block. ``epoch_blocks`` is the length of an epoch (simplex)."""
+    """The validator sets.
+
+    ``epoch`` is that of the newest block. ``epoch_blocks`` is the length of an epoch (simplex).
+    """
 
     epoch: int
     epoch_blocks: int
@@ -136,7 +142,7 @@ def validators(look: Look) -> ValidatorsAnswer:
 
 @dataclass(frozen=True, slots=True)
 class NodeHealth:
-    """``unheard`` names the validators that are disconnected from this node, or silent."""
+    """A node's health. ``unheard`` names the validators that are disconnected from this node, or silent."""
 
     node: str
     ok: bool

@@ -43,7 +43,7 @@ class Relay(Client):
 
 class Drafter(Ledger):
     def _note(self, note: str) -> None:
-        """Refuse seconds or a date where the library reads milliseconds with a warning: no sender reads our log."""
+        """Refuse seconds or a date given for milliseconds. No sender would see the library's logged warning."""
         if re.search(r"\d{8} was taken as .*, counted in milliseconds", note):
             hint = "Write a time as 2026-03-02T10:00:00Z"
             raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")

@@ -36,7 +36,7 @@ class Shelf:
     """
 
     def __init__(self, directory: Path, *, members_only: bool = False) -> None:
-        """StorageFailed ``no_index`` where the node has not begun its index."""
+        """Open a node's files. Raises StorageFailed ``no_index`` if the node has not created its index."""
         self.config, self._genesis = load_config(directory), load_genesis(directory)
         self.network_id = self._genesis.network_id
         self._node_key = load_keypair(directory).public_key

@@ -39,7 +39,7 @@ _HEALTH_S: Final = 1.0
 _INDEX_WAIT_MS: Final = 500
 MAX_WAITING: Final = 4_096
 MAX_WAITING_BYTES: Final = 32 * 2**20
-"""Of the transactions that wait in this process for their outcomes."""
+"""The maximum total size of the transactions that wait in this process for their outcomes."""
 _URGENT_RESERVE: Final = 64
 _RESERVE_BYTES_EACH: Final = 16_384
 
@@ -52,7 +52,7 @@ class FinalBlock:
 
 
 class Desk:
-    """``directory`` is the node's."""
+    """The web process's session with its node. ``directory`` is the node's."""
 
     def __init__(self, directory: Path) -> None:
         self._config, self.genesis = load_config(directory), load_genesis(directory)
@@ -67,14 +67,14 @@ class Desk:
         """The validators that the node did not hear at the last ``health``."""
         self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
-        """Held by whoever asks the node many questions for one answer."""
+        """Limits the concurrent requests that need many queries to the node."""
         self.turns = Turns()
         self._waiting = self._waiting_bytes = 0
         self._answered_height = 0
         self._block: FinalBlock | None = None
         self._next_block: trio.Event | None = None
         self._times_lost = 0
-        """Of the session, when those two were last known to be of the node's chain."""
+        """The session's count of lost connections when the cached block and height were last confirmed."""
         self._index: Index | None = None
         self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
@@ -113,7 +113,7 @@ class Desk:
         return self._client
 
     async def client(self) -> Client:
-        """CannotConnect if the node is unreachable."""
+        """Return the connected client. Raises CannotConnect if the node is unreachable."""
         if self._client is not None and self._client.is_connected and self._client.times_lost == self._times_lost:
             return self._client
         with trio.move_on_after(_PATIENCE_S):
@@ -171,7 +171,7 @@ class Desk:
         return self._answered_height
 
     async def _notice_restore(self) -> None:
-        """After a lost session, the node may have been put back to a snapshot."""
+        """After a lost session, reset the cached block and height: the node may have been restored to a snapshot."""
         if self._client is None or self._times_lost == (times_lost := self._client.times_lost):
             return
         self._block, self._client.seen_height = None, 0

@@ -19,7 +19,7 @@ __all__ = ["described"]
 
 
 def described(resources: Iterable[Resource]) -> dict[str, Any]:
-    """The whole document."""
+    """Return the whole OpenAPI document."""
     schemas: dict[str, Schema] = {"Problem": schema_of(Problem), "At": _AT, "Stale": _STALE}
     paths: dict[str, Any] = {}
     for one in resources:

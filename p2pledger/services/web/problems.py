@@ -52,7 +52,7 @@ _RETRY: Final = {HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.BAD_GATEWAY}
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """``code`` is stable, for programs; ``hint`` says what to do next."""
+    """An RFC 9457 problem. ``code`` is stable, for clients; ``hint`` says what to do next."""
 
     type: str
     title: str

@@ -31,8 +31,11 @@ class GetterLine:
 
 @dataclass(frozen=True, slots=True)
 class ProgramDetail:
-    """``state`` has the results of the getters that the reader may call. For a finished program, it and the other
-    fields after ``line`` are those of ``state_height``, the last height at which it was active."""
+    """A program with its state, functions and source.
+
+    ``state`` has the results of the getters that the reader may call. For a finished program, it and the other
+    fields after ``line`` are those of ``state_height``, the last height at which it was active.
+    """
 
     line: ProgramLine
     state_height: int
@@ -108,7 +111,7 @@ def program_calls(
 
 
 def _last_active(look: Look, line: ProgramLine) -> Look:
-    """A finished program's storage and files have left the state."""
+    """Return the context of a program's last active height, since a finished one's storage and files are deleted."""
     if not line.heir:
         return look
     heights = range(max(line.deployed_height, look.past.index.base), look.height + 1)

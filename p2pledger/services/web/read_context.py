@@ -77,7 +77,7 @@ class _Limited:
 
 
 class Look:
-    """``config`` is the node's. ``key`` and ``session`` are the reader's public key and name."""
+    """A request's read context. ``config`` is the node's. ``key`` and ``session``: the reader's public key and name."""
 
     def __init__(
         self, past: Past, height: int, *, until_s: float, config: ServerConfig, key: bytes = NO_KEY, session: str = ""
@@ -148,7 +148,7 @@ class Look:
         return self._called[account]
 
     def _market_of(self, reference: bytes) -> str:
-        """Cover and paid-in units have a reference that begins with their market's name, padded with zeros."""
+        """Return the market of a reference to cover or paid-in units, or "". It begins with the zero-padded name."""
         row = self.read.books.row(MarketRow, MarketRow.key(reference[:16]))
         return row.name if row and reference in (row.cover_spot.reference, row.pay_in_spot.reference) else ""
 
@@ -172,7 +172,7 @@ class Look:
             raise
 
     def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
-        """InvalidInput ``not_entitled`` unless the reader may read the account. ``what``: ``the events of``."""
+        """Raise InvalidInput ``not_entitled`` unless the account is readable. ``what`` is such as ``the events of``."""
         with refusals():
             self.scope.require(what, [account], asset or None)
 
@@ -189,7 +189,7 @@ class Look:
         return self.names.nodes.get(key) or key.hex()[:16]
 
     def asset(self, asset: bytes) -> Asset:
-        """InvalidInput ``unknown_asset`` if it does not exist at this height."""
+        """Return an asset. Raises InvalidInput ``unknown_asset`` if it does not exist at this height."""
         row = self.read.books.asset(asset)
         if row is None:
             near = self._near_asset(asset_text(asset))

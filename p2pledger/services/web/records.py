@@ -168,7 +168,7 @@ def _record(kind: type[Any], scoped: bool) -> _Shape:
 
 
 def _name_beside(told: dict[str, Any], name: str, value: Any, telling: Telling) -> None:
-    """A record's own field of the same name is written later, and takes precedence."""
+    """Add the ``_name``, ``_owner`` or ``_names`` field for a value. A record's own field of that name overrides it."""
     if type(value) is bytes:
         if len(value) in (16, 32) and (called := telling.called(value)):
             told.setdefault(f"{name}_name", called)

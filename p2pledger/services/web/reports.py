@@ -52,7 +52,7 @@ class Venues:
 
 @dataclass(frozen=True, slots=True)
 class Fails:
-    """``groups`` cover all fails, not only this page."""
+    """A page of settlement fails. ``groups`` cover all fails, not only this page."""
 
     groups: tuple[FailGroup, ...]
     lines: tuple[Fail, ...]
@@ -67,7 +67,7 @@ class Exposures:
 
 @dataclass(frozen=True, slots=True)
 class ValuedExposures:
-    """``graph`` is an SVG of the ``drawn`` largest debts. Only ``lines`` come in pages."""
+    """The exposures in one money. ``graph`` is an SVG of the ``drawn`` largest debts. Only ``lines`` come in pages."""
 
     lines: tuple[ValuedExposure, ...]
     next: int
@@ -80,7 +80,7 @@ class ValuedExposures:
 
 @dataclass(frozen=True, slots=True)
 class TransactionReport:
-    """``fields`` says of each field of the report whether the ledger knows it."""
+    """A page of a transaction report. ``fields`` says of each field of the report whether the ledger knows it."""
 
     fields: tuple[ReportField, ...]
     lines: tuple[ReportedTrade, ...]

@@ -63,8 +63,11 @@ class MarginValuation:
 
 @dataclass(frozen=True, slots=True)
 class RepoDetail:
-    """``repo`` is null if the agreement was asked for. ``lines`` are the agreement's open repos. ``valuation`` is null
-    if there are none, or if a price is missing, which ``missing_price`` then names."""
+    """A repo with its master agreement.
+
+    ``repo`` is null if the agreement was asked for. ``lines`` are the agreement's open repos. ``valuation`` is null
+    if there are none, or if a price is missing, which ``missing_price`` then names.
+    """
 
     repo: RepoLine | None
     agreement: AgreementLine

@@ -58,7 +58,10 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """``defaults`` are those of the optional parameters. ``answer`` is the dataclass that ``respond`` returns."""
+    """An HTTP resource with its handler.
+
+    ``defaults`` are those of the optional parameters. ``answer`` is the dataclass that ``respond`` returns.
+    """
 
     path: str
     name: str

@@ -35,9 +35,12 @@ _MOST_COMPARED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market, book,
+    """One search result.
+
+    ``kind``: block, transaction, party, account, instrument, instruction, order, contract, repo, market, book,
     trading_order, program or (retired) record. ``id`` identifies it in its own resource. Unless ``at`` is 0, request
-    that height, because a later record has the same identifier."""
+    that height, because a later record has the same identifier.
+    """
 
     kind: str
     id: str
@@ -48,7 +51,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class SearchAnswer:
-    """``suggestions`` lists near matches if nothing was found."""
+    """The results of a search. ``suggestions`` lists near matches if nothing was found."""
 
     lines: tuple[Found, ...]
     suggestions: tuple[Found, ...]

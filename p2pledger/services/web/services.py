@@ -29,7 +29,9 @@ class File:
 
 
 class Errand:
-    """``body`` is the request body. ``written`` is the response, once ``answer`` or ``write`` has made it.
+    """The context of a request that does more than read.
+
+    ``body`` is the request body. ``written`` is the response, once ``answer`` or ``write`` has made it.
 
     The argument ``write`` returns a response as JSON, and ``reach`` makes the next read wait for a height.
     """

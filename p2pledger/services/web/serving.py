@@ -41,7 +41,10 @@ async def serve(
     reach: Reach | None = None,
     probe: Probe | None = None,
 ) -> None:
-    """``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns."""
+    """Serve a node's HTTP API.
+
+    ``directory`` is the node's. ``listening`` gets the URL. The server shuts down cleanly when ``ended`` returns.
+    """
     reach = reach or Reach()
     try:
         shelf = await _opened(directory, reach)

@@ -24,8 +24,11 @@ MOST_LINES: Final = 10_000
 
 @dataclass(frozen=True, slots=True)
 class StatementAnswer:
-    """``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
-    were open at the close."""
+    """A statement of account.
+
+    ``adds_up``: the lines lead from each opening balance to its closing balance. ``obligations``: the debts that
+    were open at the close.
+    """
 
     adds_up: bool
     balances: tuple[Balance, ...]

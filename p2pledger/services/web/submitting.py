@@ -36,7 +36,7 @@ __all__ = ["RESOURCES", "OutcomeAnswer", "Seconds", "delivered"]
 
 Seconds = Annotated[int, within(0, 60)]
 MAX_TRANSACTIONS: Final = 1_000
-"""In one request."""
+"""The maximum number of transactions in one request."""
 _MIN_WAIT_S: Final = 0.5
 _URGENT: Final = frozenset(kind.code for kind in MARKET_OPERATIONS if kind.is_urgent)
 _SHORT: Final = Reason.INSUFFICIENT_FREE.title
@@ -145,7 +145,7 @@ async def _write(
 
 
 def _require_equal_copies(given: Sequence[Kept]) -> None:
-    """Outcomes are by identifier, which omits the signatures. So two different copies cannot each get their own."""
+    """Refuse differing copies of a transaction. Its identifier omits the signatures, so they would share an outcome."""
     first: dict[bytes, bytes] = {}
     for number, each in enumerate(given):
         if first.setdefault(each.id, each.signed) != each.signed:

@@ -29,7 +29,10 @@ _HINT: Final = "Create one on the machine with the key: p2pledger node web token
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """``name`` is the session name, under which regulators and auditors read everything. ``node`` accepts it."""
+    """A bearer token.
+
+    ``name`` is the session name, under which regulators and auditors read everything. ``node`` accepts it.
+    """
 
     network_id: Annotated[bytes, within(8, 8)]
     key: PublicKey
@@ -60,8 +63,11 @@ def _verified(text: str) -> Token:
 
 
 def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token:
-    """InvalidInput ``bad_token`` (malformed or forged), ``foreign_token`` (another network or node) or
-    ``late_token``."""
+    """Parse and verify a token.
+
+    Raises InvalidInput ``bad_token`` (malformed or forged), ``foreign_token`` (another network or node) or
+    ``late_token``.
+    """
     token = _verified(text)
     if token.network_id != network_id:
         why = f"it is for network {token.network_id.hex()}, and this is {network_id.hex()}"

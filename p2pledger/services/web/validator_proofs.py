@@ -21,7 +21,7 @@ __all__ = ["Turns"]
 
 
 class Turns:
-    """Thread-safe."""
+    """A thread-safe cache of validator-set proofs."""
 
     def __init__(self) -> None:
         self._working = threading.Lock()

@@ -15,13 +15,16 @@ from p2pledger.services.web.resources import Limit, Resource, read
 __all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
 
 _CATCHING_UP_MS: Final = 60_000
-"""After a halt or a jump of the clocks, empty blocks with older timestamps than this catch up. They show no delay."""
+"""Empty blocks with older timestamps are catching up after a halt or a clock jump, and do not count as delays."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """``step`` is batched (this node held the transaction), ordered (the block's timestamp, by its proposer's clock),
-    accepted (this node validated the block), notarised or final. Steps without a known time are left out."""
+    """A step towards finality, with its time.
+
+    ``step`` is batched (this node held the transaction), ordered (the block's timestamp, by its proposer's clock),
+    accepted (this node validated the block), notarised or final. Steps without a known time are left out.
+    """
 
     step: str
     time_ms: int
@@ -29,8 +32,11 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class VoteLine:
-    """``has_signed``: its vote is in this node's finalisation certificate. A certificate is complete at the first
-    quorum, so a missing vote may only have been late."""
+    """One validator's vote on a block.
+
+    ``has_signed``: its vote is in this node's finalisation certificate. A certificate is complete at the first
+    quorum, so a missing vote may only have been late.
+    """
 
     name: str
     weight: int
@@ -48,8 +54,11 @@ class Delay:
 
 @dataclass(frozen=True, slots=True)
 class NodeLine:
-    """``signed`` counts the certificates with its vote. ``delay`` runs from the timestamp of its blocks until this node
-    validated them, and includes clock skew."""
+    """One validator's recent activity.
+
+    ``signed`` counts the certificates with its vote. ``delay`` runs from the timestamp of its blocks until this node
+    validated them, and includes clock skew.
+    """
 
     name: str
     proposed: int
@@ -59,7 +68,7 @@ class NodeLine:
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """``finality`` runs from a block's timestamp until ``node`` saw it final."""
+    """The validators' activity. ``finality`` runs from a block's timestamp until ``node`` saw it final."""
 
     node: str
     blocks: int
@@ -82,7 +91,10 @@ def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step
 
 
 def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
-    """Empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes."""
+    """Return each validator's vote on a block.
+
+    It is empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes.
+    """
     data = look.past.finals.certificate(VoteKind.FINALISE, header.id)
     if data is None:
         return ()

@@ -29,7 +29,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import day_text
 
 _SERIES_BYTES: Final = 65
-"""The kind, publisher and name with which the key of a published value begins. The day follows, counted backwards."""
+"""The length of a published value's key prefix: kind, publisher and name. The day follows, counted backwards."""
 
 
 @dataclass(frozen=True, slots=True)

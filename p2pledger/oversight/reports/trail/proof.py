@@ -93,7 +93,7 @@ def _framed(record: _Record) -> bytes:
 
 
 def write_records(file: IO[bytes], records: Iterable[_Record]) -> None:
-    """Writes them, and their sum."""
+    """Write the records, followed by their checksum."""
     digest = sha256()
     for data in map(_framed, records):
         digest.update(data)
@@ -102,7 +102,7 @@ def write_records(file: IO[bytes], records: Iterable[_Record]) -> None:
 
 
 def read_records(file: IO[bytes]) -> Iterator[_Record]:
-    """From the beginning of a file, without the sum. PeerFault ``malformed`` or ``damaged``."""
+    """Read a file's records, without the checksum. Raises PeerFault ``malformed`` or ``damaged``."""
     digest, left = sha256(), file.seek(0, 2)
     file.seek(0)
     while True:
@@ -305,7 +305,7 @@ def _header(record: _Record) -> Header:
 
 
 class _Checker:
-    """Holds rows and transactions against the headers. ``after`` and ``height`` are known when the steps have ended."""
+    """Verifies rows and transactions against the headers. ``after`` and ``height`` are set after the last step."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._records = read_records(file)

@@ -51,7 +51,7 @@ def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterat
 
 
 def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
-    """The blocks up to ``last``, at least those above ``after``. DamagedStore where one does not fit; Pruned."""
+    """Re-execute the blocks up to ``last``, at least those above ``after``. Raises DamagedStore or Pruned."""
     spec, (base, parent, state) = Chainspec.of(past.genesis), past.replay_base(after)
     for height in range(base + 1, last + 1):
         block, batches = block_at(past, height)
@@ -64,7 +64,7 @@ def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
 
 
 def evidence_of(block: Replayed, subject: Subject, read: Reading) -> Evidence | None:
-    """None where nothing in the block concerns the subject, or nothing that the reader may see."""
+    """Return a block's evidence on the subject; None if it has none that the reader may see."""
     outcome = block.outcome
 
     def causes(changed: Collection[Place]) -> set[int | None]:

@@ -50,7 +50,7 @@ _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class FieldChange:
-    """Empty where there was no value, or is none."""
+    """A field's values before and after a change. An absent value is empty."""
 
     field: str
     before: str
@@ -101,7 +101,7 @@ def retired_lines(found: ProvedRecord, names: Readable | None = None) -> list[Re
 
 
 def _times(row: InstructionRow) -> tuple[RetiredField, ...]:
-    """A trail takes the time of a step from its block. The proof of a record has only the row."""
+    """Return the times in a retired row as fields, since its proof has no blocks to take them from."""
     moments = ((field.name, getattr(row, field.name)) for field in fields(row))
     return tuple(
         RetiredField(f"{name}_time", time_text(each.time_ms))

@@ -31,11 +31,11 @@ from p2pledger.primitives.schema.forms import operation_name
 __all__ = ["Action", "Authority", "Evidence", "Executed", "Step", "Witness", "step_of"]
 
 _DEPENDANTS: Final = (Table.LEGS, Table.AFFIRMATIONS)
-"""Their rows retire with their instruction, which says it for all."""
+"""The tables whose rows retire with their instruction. A trail shows only the instruction's retirement."""
 
 
 class _NotProvable(Exception):
-    """A range of rows has no proof."""
+    """Raised for a read of a range of rows, which cannot be proved."""
 
 
 class Witness:
@@ -117,7 +117,7 @@ class Step:
 
 
 def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | None = None) -> Step:
-    """Without a ``scope`` it names the owners of all accounts."""
+    """Describe a block's evidence as a step. Without a ``scope``, it names the owners of all accounts."""
     header = evidence.header
     before, after = (Books(scope.known(each) if scope else each) for each in (evidence.before, evidence.after))
     actions = tuple(_action(each, before, after) for each in evidence.transactions)

@@ -39,7 +39,7 @@ RECORDS: Final = ("instruction", "contract")
 """The kinds of subject whose blocks the index marks."""
 _MOST_NAMED: Final = 5
 _MAX_NAME: Final = 64
-"""Characters, so that a name fits the head of a proof."""
+"""The maximum characters of a subject's name, so that it fits the first record of a proof."""
 _MAX_CANDIDATES: Final = 2_000
 _MAX_SUGGESTED: Final = 20_000
 """References among which the nearest one is looked for."""
@@ -47,7 +47,9 @@ _MAX_SUGGESTED: Final = 20_000
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """``marks`` identify it: an ISIN or asset, a party's accounts, a contract, or an instruction and its relatives.
+    """The instrument, party, contract or instruction that a trail is about.
+
+    ``marks`` identify it: an ISIN or asset, a party's accounts, a contract, or an instruction and its relatives.
 
     ``holdings``: the keys of the holdings that an instruction or contract moves. ``entry_height``: the block that
     entered it. ``last_height``: the last state that has it if it has retired, else 0. ``trade_day`` distinguishes its

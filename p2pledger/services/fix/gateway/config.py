@@ -24,7 +24,7 @@ from p2pledger.services.fix.settings import DEFAULT_QUOTA_BYTES, Settings
 
 VERSIONS: Final = {"4.4": FIX44, "5.0SP2": FIXT11}
 ALL: Final = "*"
-"""In a venue's session: every account."""
+"""In a venue's session, the wildcard that allows every account."""
 DEFAULT_PORT: Final = 9_880
 _MARKET_DATA: Final = frozenset("WX")
 _MIB: Final = 2**20
@@ -38,14 +38,16 @@ _T = TypeVar("_T")
 class Right(StrEnum):
     ORDERS = "orders"
     TRADE_CAPTURE = "trade_capture"
-    """With allocation."""
+    """The right to send trade captures, which includes allocations."""
     DROP_COPY = "drop_copy"
     MARKET_DATA = "market_data"
 
 
 @dataclass(frozen=True, slots=True)
 class SessionConfig:
-    """``accounts`` maps a value of Account (1) to the ledger's name of the account.
+    """The settings of one FIX session.
+
+    ``accounts`` maps a value of Account (1) to the ledger's name of the account.
 
     ``reuses_order_ids``: a finished order's ClOrdID is free again on a later day in ``time_zone``.
     """
@@ -70,7 +72,10 @@ class SessionConfig:
 
 @dataclass(frozen=True, slots=True)
 class TenantConfig:
-    """``venue``: a broker's default venue. ``assets``: those that an ISIN or currency means if several match."""
+    """The settings of one tenant.
+
+    ``venue``: a broker's default venue. ``assets``: those that an ISIN or currency means if several match.
+    """
 
     party: str
     key: Path
@@ -102,7 +107,10 @@ class Tls:
 
 @dataclass(frozen=True, slots=True)
 class Config:
-    """``max_order_age_s``: a new or replacing order that could not be signed for so long is refused as stale."""
+    """The gateway's settings.
+
+    ``max_order_age_s``: a new or replacing order that could not be signed for so long is refused as stale.
+    """
 
     host: str
     port: int

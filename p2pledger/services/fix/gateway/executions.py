@@ -28,14 +28,14 @@ MAX_PAGE: Final = 512
 _MAX_BOOKS: Final = 4_096
 _REACH_MS: Final = 1_000
 _PAUSE_S: Final = 0.05
-"""Between empty answers, which a node with too many waiting queries gives at once."""
+"""The pause between empty answers, which a node with too many waiting queries gives at once."""
 _SAVE_S: Final = 60.0
-"""Between two calls of ``save``."""
+"""The interval between two calls of ``save``."""
 _TYPES: Final = (
     *(int, int, int, int, bytes, bytes, bytes, int, int, int, int, int, str, bool, int, int),
     *(int, int, int, int, int, bytes, bytes, str, int, str),
 )
-"""Of a place and an ``ExecutionEntry``. Checking these takes a tenth of the time of the schema's reader."""
+"""The field types of a position and an ``ExecutionEntry``. Checking them is ten times faster than the schema."""
 
 
 class Book(NamedTuple):
@@ -110,7 +110,9 @@ async def begin_window(client: Client, account: bytes) -> None:
 
 
 class LiveExecutions(Stream[Any]):
-    """``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``.
+    """A stream of an account's executions.
+
+    ``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``.
 
     ``save`` gets a newer cursor now and then, even without executions, because an index may prune old blocks.
     """
@@ -125,7 +127,7 @@ class LiveExecutions(Stream[Any]):
         self._save, self._saved_height, self._saved_s = save, self._position.height, trio.current_time()
 
     def _save_progress(self) -> None:
-        """The caller has handled all executions up to the position, or it would not ask for another page."""
+        """Save the cursor periodically. A caller that asks for another page has handled all executions up to it."""
         at, now_s = self._position, trio.current_time()
         if at.height > self._saved_height and now_s >= self._saved_s + _SAVE_S:
             self._save(f"{at.height}-{at.block[:8].hex()}-{at.skip}" if at.block else str(at.height))

@@ -114,7 +114,7 @@ _OF_PRICES: Final = tags(
     BenchmarkCurveName=221 BenchmarkCurvePoint=222 BenchmarkPrice=662 BenchmarkPriceType=663 BenchmarkSecurityID=699
     BenchmarkSecurityIDSource=761 PrevClosePx=140 CommType CommCurrency=479 CommCurrencyCodeSource=2922"""
 )
-"""A yield or a spread describes the price beside it. ``orders.py`` refuses one that stands in place of a price."""
+"""The yield and spread fields, which only describe a price. ``orders.py`` refuses one that replaces a price."""
 _OF_ORDERS: Final = tags(
     """ClOrdID SecondaryClOrdID OrderID SecondaryOrderID OrderRequestID=2422 ClOrdLinkID ListID IOIID
     TradeOriginationDate OrderCapacity OrderRestrictions CustOrderCapacity TradingCapacity=1815 SolicitedFlag
@@ -275,7 +275,7 @@ _NEW_ORDER: Final = FieldTable(
     _OF_DEALS,
 )
 _ABOUT_AN_ORDER: Final = _NEW_ORDER.applied | _NEW_ORDER.descriptive
-"""An identifier names the order, so a repetition of its terms only describes it."""
+"""The terms of an order. In a message that names the order by an identifier, they are only descriptive."""
 
 TABLES: Final[Mapping[str, FieldTable]] = {
     "D": _NEW_ORDER,

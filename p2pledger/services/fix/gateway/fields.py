@@ -26,12 +26,12 @@ ISIN: Final = "4"
 _EXCHANGE_SYMBOL: Final = "8"
 """Values of SecurityIDSource (22)."""
 _COUNT: Final = re.compile("No[A-Z]")
-"""The name of a group. An empty one asks for nothing."""
+"""Matches the name of a repeating group's count. An empty group requests nothing."""
 SIDES: Final = {"1": Side.BUY, "2": Side.SELL}
 _DELIVER_TO, _SYMBOL, _SECURITY_ID, _ACCOUNT, _PARTIES = map(
     int, (Tag.DeliverToCompID, Tag.Symbol, Tag.SecurityID, Tag.Account, Tag.NoPartyIDs)
 )
-"""Every order reads these, and a member of an enumeration takes long to look up."""
+"""Tags that every order reads, cached because looking up an enumeration member is slow."""
 _MAX_DECIMALS: Final = 32
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 
@@ -161,7 +161,7 @@ def symbol_of(fields: Fields) -> str:
 
 
 def isin_of(fields: Fields) -> str:
-    """The ledger cannot check an identifier of another kind, which might name another security than Symbol."""
+    """Return the ISIN in SecurityID, or "". Refuse other identifiers that might differ from Symbol."""
     if not (code := fields.get(_SECURITY_ID)) or (source := fields.get(Tag.SecurityIDSource)) == ISIN:
         return code
     if source != _EXCHANGE_SYMBOL or code != symbol_of(fields):
@@ -187,7 +187,7 @@ def account_of(fields: Fields) -> str:
 
 
 def refusal_of(error: Refusal | Reject) -> Refusal:
-    """A dictionary may leave the format of a field unchecked, so that its reader raises ``Reject``."""
+    """Convert a ``Reject``, which a field's reader raises if the dictionary left its format unchecked, to a Refusal."""
     return error if isinstance(error, Refusal) else Refusal(Cause.OTHER, error.text)
 
 

@@ -45,7 +45,7 @@ _FIELDS: Final = tuple(map(int, (*_OF_THE_TRADE, Tag.LastMkt, Tag.TradeDate, Tag
 
 
 def for_version(report: Message, session: str) -> Message:
-    """Remove from a report what FIX 4.4 lacks: TrdMatchID, and a value of LastLiquidityInd for auctions."""
+    """Remove the fields that FIX 4.4 lacks from a report: TrdMatchID, and the auction value of LastLiquidityInd."""
     values = report.values
     if Tag.TrdMatchID in values and session.startswith(FIX44):
         del values[Tag.TrdMatchID]
@@ -63,7 +63,7 @@ def parties_of(message: Fields) -> bytes:
 
 @lru_cache(maxsize=4_096)
 def _parties(firm: str, contra: str, security: str, repeated: bytes) -> EncodedGroup:
-    """The order's own executing firm stands. The other two are the ledger's to name."""
+    """Return a fill's parties. The order may name its executing firm; the ledger names contra firm and location."""
     given = msgpack.unpackb(repeated) if repeated else []
     parties = [each for each in given if each[2] not in (_CONTRA_FIRM, _SETTLEMENT_LOCATION)]
     known = {_EXECUTING_FIRM: firm, _CONTRA_FIRM: contra, _SETTLEMENT_LOCATION: security.partition("@")[2]}
@@ -85,7 +85,7 @@ class Fills:
         self._market = market
         self._calendars: dict[Book, CalendarRow] = {}
         self._last: tuple[Book | None, int, tuple[str, ...]] = None, 0, ()
-        """The fills of one block in one book share their market and their dates."""
+        """Caches the market and dates, which all fills of one block in one book share."""
 
     async def learn(self, executions: Iterable[Execution]) -> None:
         """Read the calendars that ``describe`` needs for these executions."""

@@ -24,15 +24,15 @@ from p2pledger.services.fix.message import BusinessReason, BusinessReject, Messa
 from p2pledger.services.fix.tags import Tag
 
 MAX_FIRMS: Final = 256
-"""Behind one session."""
+"""The maximum number of firms behind one session."""
 _RECOVERED_DAYS: Final = 8
-"""A dated key is at most so old when its order reaches the ledger: ``max_order_age_s`` is at most a week."""
+"""The maximum age of a dated key when its order reaches the ledger, as ``max_order_age_s`` is at most a week."""
 _TABLES: Final = """
 gateway_firms (session TEXT, firm TEXT, PRIMARY KEY (session, firm)) WITHOUT ROWID
 gateway_newest (session TEXT, firm TEXT, id TEXT, day, number, PRIMARY KEY (session, firm, id)) WITHOUT ROWID"""
 _SET_NEWEST: Final = """INSERT INTO gateway_newest VALUES (?, ?, ?, ?, ?) ON CONFLICT (session, firm, id)
 DO UPDATE SET day = excluded.day, number = excluded.number WHERE excluded.day > day"""
-"""A restored store may recover an order after its ClOrdID was used again."""
+"""Records a ClOrdID's newest request. A restored store may recover an older order after the ClOrdID was reused."""
 
 
 def firm_of(message: Message) -> str:
@@ -48,18 +48,18 @@ def _day(config: SessionConfig, time_ms: int) -> int:
 
 
 def _day_of_key(request: Request) -> int:
-    """Return 0 for a key without a day."""
+    """Return the day of a dated key, or 0 for a key without one."""
     return int(request.reference.rpartition("\x01")[2].partition("\x02")[2] or 0)
 
 
 def _made_ms(message: Message, sent_ms: int) -> int:
-    """A repetition has its original's TransactTime, also one without a flag."""
+    """Return when a request was first made. A repetition keeps its original's TransactTime, even without a flag."""
     made_ms = parse_timestamp(message.get(Tag.TransactTime))
     return sent_ms if made_ms is None else min(made_ms, sent_ms)
 
 
 class Identifiers:
-    """Those of one session. Writing needs a transaction of the store."""
+    """The request identifiers of one session. Writing needs a transaction of the store."""
 
     def __init__(self, records: Records, config: SessionConfig) -> None:
         self._records, self._config, self._session, self._db = records, config, config.settings.name, records.store.db
@@ -139,4 +139,4 @@ class Identifiers:
 
 
 def _nothing() -> None:
-    """The statement has written the change already."""
+    """Do nothing. It serves as the write callback of a change that an SQL statement has already stored."""

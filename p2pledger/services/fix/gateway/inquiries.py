@@ -1,7 +1,7 @@
 """Answers the requests that change nothing: mass status (AF), the security list (x) and market data (V).
 
-They are not stored. Each session's wait in memory, are answered in their order and beside its orders, and are dropped
-when its connection ends. A long answer is sent as fast as the client reads it.
+They are not stored. Each session's inquiries wait in memory, are answered in their order and beside its orders, and are
+dropped when its connection ends. A long answer is sent as fast as the client reads it.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.tags import Tag
 
 INQUIRIES: Final = {"AF": Tag.MassStatusReqID, "x": Tag.SecurityReqID, "V": Tag.MDReqID}
-"""The field that identifies each."""
+"""The field that identifies each type of inquiry."""
 MAX_WAITING_BYTES: Final = 2**18
-"""Of one session: over a thousand ordinary requests."""
+"""The maximum size of one session's waiting inquiries: over a thousand ordinary requests."""
 _PAUSE_S: Final = 0.01
 _UNDISCLOSED: Final = "7"
 """The Side of a report about no order."""
@@ -50,7 +50,7 @@ _log: Final = logging.getLogger("p2pledger.fix")
 
 
 class Inquiries:
-    """Those of one session."""
+    """The waiting inquiries of one session."""
 
     def __init__(self, tenant: Tenant, market_data: MarketData, session: str) -> None:
         self._tenant, self._market_data, self._name = tenant, market_data, session
@@ -74,7 +74,7 @@ class Inquiries:
         self._arrived.set()
 
     def drop(self, session: Session) -> None:
-        """The connection has ended."""
+        """Discard the waiting inquiries and the subscriptions, because the connection has ended."""
         self._waiting.clear()
         self._bytes = 0
         self._answering.cancel()
@@ -115,7 +115,7 @@ class Inquiries:
             session.send(BusinessReject(BusinessReason.OTHER, "Internal error").answer(request))
 
     async def _report_status(self, session: Session, request: Message, numbers: list[int]) -> None:
-        """Each report has its order's state at the moment when it is sent, so none contradicts an earlier fill."""
+        """Report each order's state as of the moment of sending, so that no report contradicts an earlier fill."""
         tenant = self._tenant
 
         def send(order: Order, *, is_last: bool) -> None:

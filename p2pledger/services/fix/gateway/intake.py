@@ -43,10 +43,10 @@ from p2pledger.services.fix.session import Application, Session
 from p2pledger.services.fix.tags import Tag
 
 MAX_WAITING: Final = 4_096
-"""Requests of one session without an outcome. Beyond that the gateway stops reading its connection."""
+"""The maximum requests of one session without an outcome. Beyond it the gateway stops reading the connection."""
 _MAX_UNANSWERED: Final = 32_768
 _MAX_UNANSWERED_BYTES: Final = 32 * 2**20
-"""The same for all requests without an answer, which are in memory. Their executions may wait for an index."""
+"""The size limit of all unanswered requests, which are in memory. Their executions may wait for an index."""
 _MESSAGES: Final = {
     **dict.fromkeys("DFGHq", (Right.ORDERS, Tag.ClOrdID)),
     "AF": (Right.ORDERS, Tag.MassStatusReqID),
@@ -55,10 +55,10 @@ _MESSAGES: Final = {
     "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
     "J": (Right.TRADE_CAPTURE, Tag.AllocID),
 }
-"""The right that each needs, and the field that identifies it. The security list comes with market data too."""
+"""By message type: the right that it needs, and its identifying field. Market data includes the security list."""
 _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
-"""Of a header field such as SenderSubID, which every report about the request repeats."""
+"""The maximum length of a header field such as SenderSubID, which every report about the request repeats."""
 _LEDGER_ID: Final = re.compile("[0-9a-f]{64}")
 _RESEND_FLAGS: Final = tags("PossDupFlag PossResend")
 _WARNING_SHARE: Final = 0.8
@@ -67,7 +67,7 @@ _log: Final = logging.getLogger("p2pledger.fix")
 
 
 def _first_sent_ms(message: Message, now_ms: int) -> int:
-    """A resent request may have waited for the gateway, or have traded before the store was restored."""
+    """Return when a request was first sent. A resent one may have waited, or traded before the store was restored."""
     if _RESEND_FLAGS.isdisjoint(message.header.values):
         return now_ms
     times = [message.header.get(Tag.OrigSendingTime)] if message.header.flag(Tag.PossDupFlag) else []
@@ -148,7 +148,7 @@ class Intake(Application):
         return tenant.notify(session.name)
 
     def _charge(self, request: Request, quota_bytes: int) -> None:
-        """Raises BusinessReject, which rolls the request's rows back."""
+        """Charge a request to its session's quota. Beyond it, raise BusinessReject, which rolls the request back."""
         used = self._records.charge(request)
         if used > quota_bytes * _WARNING_SHARE and request.session not in self._warned:
             self._warned.add(request.session)

@@ -37,7 +37,7 @@ _OF_BOOKS: Final = tags("ExDestination SecurityExchange Symbol SecurityID Securi
 _OF_VENUES: Final = Tag.ExDestination, Tag.SecurityExchange, Tag.MarketID
 _MAX_FOUND: Final = 20_000
 PATIENCE_S: Final = 10.0
-"""For the answer to a request that changes nothing."""
+"""How long to wait for the answer to a read-only request."""
 _RETRY_S: Final = 0.2
 _INDEX_AWAY: Final = ("cannot_connect", "index_behind", "no_index")
 _T = TypeVar("_T")
@@ -63,7 +63,7 @@ class Market:
         self._cleared_s = -inf
         self._books: dict[tuple[bytes, str, str], list[BookLine]] = {}
         self._described: dict[tuple[object, ...], BookLine] = {}
-        """By the values of ``_OF_BOOKS`` in a message."""
+        """Cached books, by a message's values of ``_OF_BOOKS``."""
         self._found: dict[str, bytes] = {}
         self._calendars: TableReader | None = None
         self._called = {account: name for name, account in names.accounts.items()}
@@ -77,7 +77,10 @@ class Market:
 
     @classmethod
     async def open(cls, client: Client, config: TenantConfig, keypair: Keypair) -> Market:
-        """Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign."""
+        """Create a tenant's view of the ledger.
+
+        Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign.
+        """
         market = cls(client, config, await all_names(client))
         market.is_venue = "venue" in (await client.party(market.party)).roles and market._venue in (b"", market.party)
         signers = [market.party]
@@ -102,7 +105,7 @@ class Market:
         return account
 
     def begin_round(self) -> None:
-        """A name that is unknown is fetched again once for each round, and other answers after some seconds."""
+        """Start a round. Unknown names are fetched again once per round, and other answers after some seconds."""
         self._round_s = trio.current_time()
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s

@@ -31,15 +31,15 @@ from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.tags import Tag
 
 MAX_BOOKS: Final = 256
-"""Of one request, and of all subscriptions of a session."""
+"""The maximum number of books in one request, and in all subscriptions of a session."""
 _MAX_TRADES: Final = 10_000
-"""In one update of a book."""
+"""The maximum number of trades in one update of a book."""
 _MIN_PAUSE_S: Final = 0.05
-"""Between updates. The pause is also as long as the last update took, which leaves the processor to orders."""
+"""The minimum pause between updates. It also lasts as long as the last update took, to leave time for orders."""
 _READ_AT_ONCE: Final = 16
 _LEVEL_BYTES: Final = 96
 _CHANGE_BYTES: Final = 256
-"""More than an entry of a W takes, and one of an X."""
+"""An upper bound on the size of an entry in a snapshot (W) or an incremental refresh (X)."""
 
 _BID, _OFFER, _TRADE = "0", "1", "2"
 _NEW, _CHANGE, _DELETE = "0", "1", "2"
@@ -62,7 +62,7 @@ _REASONS_OF_TAGS: Final[dict[int, str]] = {
 _T = TypeVar("_T")
 _Entry: TypeAlias = dict[int, Value]
 _Entries: TypeAlias = dict[tuple[str, str], _Entry]
-"""By MDEntryType, and for a level by its price."""
+"""A book's entries by MDEntryType and, for a level, by price."""
 
 
 def market_data_refusal(request: Message, refusal: Refusal) -> Message:
@@ -188,7 +188,7 @@ class MarketData:
         self._waiting.cancel()
 
     async def answer(self, market: Market, session: Session, request: Message) -> None:
-        """Raises Refusal, and then sends nothing."""
+        """Answer a MarketDataRequest. If it raises Refusal, it has sent nothing."""
         key, kind = _key(session, request), request[Tag.SubscriptionRequestType]
         if kind == _UNSUBSCRIBE:
             if self._watches.pop(key, None) is None:
@@ -271,7 +271,7 @@ def _send(session: Session, messages: Sequence[Message]) -> None:
 
 _Views: TypeAlias = dict[bytes, Viewed[BookDepth] | Refusal]
 _Tapes: TypeAlias = dict[tuple[bytes, int], list[TapeLine] | Refusal]
-"""By book, and by the height that its subscriptions have reached. So a slow client's backlog is its own."""
+"""Trades by book and by the height that a subscription has reached, so that a slow client delays no other."""
 
 
 def _got(result: _T | Refusal) -> _T:

@@ -25,19 +25,19 @@ from p2pledger.services.fix.tags import Tag
 _MIN_PAUSE_S: Final = 0.25
 _MAX_PAUSE_S: Final = 5.0
 _PAUSE_PER_ORDER_S: Final = 0.01
-"""Between attempts while the ledger refuses, as in a locked call. Each attempt costs a transaction for each order."""
+"""The pause between attempts that the ledger refuses, as in a locked call. Each costs a transaction per order."""
 
 
 class MassCancel:
-    """The cancellations of one session. Its rounds take each step, and sign its cancellations before the next."""
+    """Cancels one session's orders in steps. Each round signs one step's cancellations before taking the next."""
 
     def __init__(self, tenant: Tenant, market: Market, session: str) -> None:
         self._tenant, self._records, self._market, self._session = tenant, tenant.records, market, session
         self._request, self._left = 0, list[int]()
-        """The q that is under way, and its orders without a cancellation, the newest first."""
+        """The mass cancel request in progress, and its orders that lack a cancellation, the newest first."""
 
     async def step(self, request: Request) -> None:
-        """Make the next cancellations of a q, and answer it with the last. Raises Refusal."""
+        """Make the next cancellations of a mass cancel request, and answer it after the last. Raises Refusal."""
         tenant, message = self._tenant, unpacked(request.message)
         if self._request != request.number:
             self._left = (await selected(tenant, self._market, self._session, message, request.number))[::-1]
@@ -80,7 +80,7 @@ class MassCancel:
             await tenant.has_abandoned(session)
 
     def _cancel_abandoned(self, order: Order) -> None:
-        """Each attempt takes the row of the previous one."""
+        """Queue the cancellation of an abandoned order. Each attempt reuses the row of the previous one."""
         key, terms = str(order.number), unpacked(order.terms)
         earlier = self._records.named(self._session, ON_DISCONNECT, key)
         if self._is_open(order) and (earlier is None or earlier.state == State.ANSWERED):
@@ -88,7 +88,7 @@ class MassCancel:
             self._cancel(order, ON_DISCONNECT, key, message, earlier.number if earlier else self._records.next_number())
 
     def _is_open(self, order: Order) -> bool:
-        """The ledger may have executed a cancellation that the stream has not brought yet."""
+        """Return whether an order is open, counting executed cancellations that the stream has not delivered yet."""
         requests = self._records.unanswered(order.number)
         return not order.has_ended and not any(each.ends_order and each.state == State.EXECUTED for each in requests)
 

@@ -42,11 +42,11 @@ _EXPIRIES: Final = Tag.ExpireTime, Tag.ExpireDate
 _DATES: Final = Tag.TradeDate, Tag.SettlDate
 _IN_PLACE_OF_A_PRICE: Final = Tag.Yield, Tag.Spread
 PRICE_TYPES: Final = {1: "2", 100: "1"}
-"""By ``quoted_per``: per unit, or a percentage."""
+"""The PriceType for each ``quoted_per``: per unit, or a percentage."""
 
 
 def check_order(message: Message) -> None:
-    """Refuse a D or a G for any fault that shows without the ledger."""
+    """Validate a new order (D) or a replacement (G), as far as that is possible without the ledger."""
     require_supported(message)
     require_positive(message, Tag.OrderQty, Cause.QUANTITY)
     if not _price(message) and (tag := next(filter(message.__contains__, _IN_PLACE_OF_A_PRICE), None)):
@@ -56,7 +56,7 @@ def check_order(message: Message) -> None:
 
 
 def check_change(message: Message, terms: Fields) -> None:
-    """Refuse an F or a G that does not describe the order with these terms."""
+    """Refuse a cancellation (F) or a replacement (G) that does not match the order's terms."""
     if message.type == "F":
         require_supported(message)
     else:

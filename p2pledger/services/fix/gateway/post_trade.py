@@ -39,7 +39,7 @@ from p2pledger.services.fix.message import Fields, Message
 from p2pledger.services.fix.tags import Tag
 
 _BUSINESS_DAYS: Final = {"1": 0, "2": 1, "3": 2, "4": 3, "5": 4, "9": 5}
-"""From the trade date to the settlement date, by SettlType."""
+"""The business days from the trade date to the settlement date, by SettlType."""
 _CONTRA_FIRM: Final = 17
 _MAX_REFERENCE_BYTES: Final = 35
 _MAX_ALLOCATIONS: Final = 128
@@ -51,7 +51,7 @@ _SAME_AS: Final[dict[int, int]] = {
     Tag.SettlCurrAmt: Tag.NetMoney,
     Tag.TotalAccruedInterestAmt: Tag.AccruedInterestAmt,
 }
-"""A trade has one currency, and each side has all of it."""
+"""Maps a field to its equivalent, since a trade has one currency and each side has the whole quantity."""
 
 
 def is_cancellation(report: Message) -> bool:
@@ -59,7 +59,7 @@ def is_cancellation(report: Message) -> bool:
 
 
 def check_trade(report: Message) -> None:
-    """Refuse an AE for any fault that shows without the ledger."""
+    """Validate a TradeCaptureReport (AE), as far as that is possible without the ledger."""
     require_supported(report)
     if is_cancellation(report):
         required(report, Tag.TradeReportRefID)
@@ -127,7 +127,7 @@ def _cash(message: Message, exact: Fraction, decimals: int) -> int:
 
 
 async def _quoted_per(market: Market, message: Message, security: bytes, book: BookLine | None) -> int:
-    """Without PriceType a price is quoted as in the venue's books, whichever field names the security."""
+    """Return the units for which a price is quoted: by PriceType, or else as in the venue's books."""
     if Tag.PriceType in message:
         return 100 if message[Tag.PriceType] == "1" else 1
     found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
@@ -159,7 +159,7 @@ async def _sides(market: Market, session: SessionConfig, report: Message) -> tup
 
 
 async def instruction(market: Market, session: SessionConfig, report: Message, salt: bytes) -> Instruct:
-    """Return the instruction of a new trade that ``check_trade`` has passed."""
+    """Return the instruction of a new trade that has passed ``check_trade``."""
     by, buyer, seller = await _sides(market, session, report)
     security, book = await market.instrument(report)
     if not (currency := _currency(report) or (code_of(book.money) if book else "")):
@@ -183,7 +183,7 @@ async def instruction(market: Market, session: SessionConfig, report: Message, s
 
 
 def check_allocation(message: Message) -> str:
-    """Refuse a J for any fault that shows without the ledger, and return the text that names its trade."""
+    """Validate an AllocationInstruction (J) without the ledger, and return the text that names its trade."""
     require_supported(message)
     shares = message.group(Tag.NoAllocs)
     if not 0 < len(shares) <= _MAX_ALLOCATIONS:
@@ -208,7 +208,7 @@ def check_allocation(message: Message) -> str:
 
 
 def _require_parts(message: Message, payment: Fraction) -> None:
-    """The ledger divides the payment by quantity. It cannot follow another division, nor a sender's rounding."""
+    """Refuse allocation amounts that are not exactly proportional to quantity, which is how the ledger divides them."""
     price = payment / positive(message, Tag.Quantity, Cause.QUANTITY)
     for each in message.group(Tag.NoAllocs):
         if positive(each, Tag.AllocNetMoney, Cause.PRICE) != price * positive(each, Tag.AllocQty, Cause.QUANTITY):
@@ -216,7 +216,7 @@ def _require_parts(message: Message, payment: Fraction) -> None:
 
 
 async def find_instruction(market: Market, identifier: bytes) -> InstructionStatement | None:
-    """Return None if the ledger lacks it, has retired it, or does not show it to the tenant."""
+    """Return an instruction; None if the ledger lacks it, has retired it, or hides it from the tenant."""
     try:
         return (await market.client.instruction(identifier)).statement
     except RequestFailed as error:

@@ -20,7 +20,7 @@ gateway_usage (session TEXT PRIMARY KEY, bytes INTEGER) WITHOUT ROWID
 gateway_replaced (tenant TEXT, current BLOB, first BLOB, PRIMARY KEY (tenant, current)) WITHOUT ROWID"""
 
 _MAY_CHANGE: Final = Tag.TransactTime, Tag.Text
-"""Between a request and its repetition."""
+"""The fields that may differ between a request and its repetition."""
 _ROW_BYTES: Final = 1_024
 """An estimate of a request's other columns, its answer, its order and their indexes."""
 
@@ -54,7 +54,7 @@ def _content(fields: Fields) -> list[tuple[int, object]]:
 
 
 def digest_of(message: Message) -> bytes:
-    """Hash what a repetition must share with its request: each field, in its own entry of a group."""
+    """Hash the fields that a repetition must share with its request, including their positions in groups."""
     return sha256(repr((message.type, _content(message))).encode()).digest()[:16]
 
 
@@ -132,7 +132,7 @@ class Records:
             return list(islice(requests, limit))
 
         def is_free(request: Request) -> bool:
-            """A request waits for a held one about its order or trade; a cancellation only for the order itself."""
+            """Return whether no held request blocks this one. A cancellation is blocked only by a held order itself."""
             others = () if request.type == "F" or not request.chain else self._rows.of_chain(request.chain)
             return request.chain not in held and held.isdisjoint(others)
 

@@ -73,9 +73,9 @@ _PATIENCE_S: Final = 3_600.0
 _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
 _DRAFT_S: Final = 1.0
-"""A draft costs a round trip, so later rounds share it. Any refusal ends that, so a new fee fails at most one round."""
+"""How long rounds reuse a draft, to save a round trip. A refusal discards it, so a new fee fails only one round."""
 _NO_REST: Final = "the quantity must be above what has filled"
-"""The ledger's rule, which is part of a receipt and so never changes."""
+"""The ledger's rule for a replacement that leaves nothing open. It is part of receipts, and never changes."""
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -97,7 +97,10 @@ def _signed(draft: Transaction, operations: Sequence[Operation], keypair: Keypai
 
 
 class Rounds:
-    """``run`` and ``watch`` may be called again after an error of the client."""
+    """Signs and submits one session's requests.
+
+    ``run`` and ``watch`` may be called again after an error of the client.
+    """
 
     def __init__(self, tenant: Tenant, market: Market, keypair: Keypair, session: str, max_order_age_s: int) -> None:
         self._tenant, self._records, self._market, self._keypair = tenant, tenant.records, market, keypair
@@ -136,7 +139,7 @@ class Rounds:
             await trio.sleep(_RESUBMIT_S)
 
     def _refusal(self, request: Request, error: Exception) -> Refusal:
-        """One request must not stop its session for ever. An error that concerns all requests is raised again."""
+        """Convert an error to one request's refusal, so that it cannot block the session. Re-raise transient errors."""
         if isinstance(error, Refusal | Reject):
             return refusal_of(error)
         if is_transient(error):
@@ -275,7 +278,7 @@ class Rounds:
         return entered
 
     async def _require_no_original(self, request: Request, entered: EnterTradingOrder) -> None:
-        """The ledger refuses a resend by its salt only if it has its original's key. This looks for the other keys."""
+        """Refuse a resend whose original is on the ledger under another key, and so has another salt."""
         for key in self._tenant.identifiers[self._session].lost_keys(request):
             original = replace(entered, salt=salt_of(request.session, request.kind, key))
             try:  # The node's own view, so that no resend waits for an index.

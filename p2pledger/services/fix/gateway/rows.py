@@ -31,7 +31,7 @@ _ROWS_PER_UNANSWERED: Final = 4
 """Rows that stay in the journal for each unanswered request: its own two, and those of a request that is answered while
 it waits. With fewer, it would be moved before its last change."""
 _MOVED_AT_ONCE: Final = 2_048
-"""Rows that move together share the pages of the indexes. They take about 25 ms."""
+"""The rows moved to the tables in one step. They share index pages, and take about 25 ms."""
 _MAX_JOURNAL_BYTES: Final = 64 * 2**20
 _CACHE_KIB: Final = 65_536
 _ADAPTERS: Final[dict[str, Callable[[Any], object]]] = {"bytes": bytearray, "int": int, "bool": int}
@@ -155,7 +155,7 @@ def _picker(kind: type[Any], *names: str) -> itemgetter[Any]:
 
 _NAME: Final = _picker(Request, "session", "kind", "reference")
 _OWNER: Final = _picker(Request, "tenant", "session", "chain")
-"""These and the name never change."""
+"""Selects the columns that own a request. Like its name, they never change."""
 _PROGRESS: Final = _picker(Request, "state", "record", "message")
 _ABSENT: Final = _ANSWERED, b"", b""
 _TYPE: Final = _picker(Request, "type")
@@ -172,7 +172,10 @@ class Queue:
 
 
 class _Table:
-    """``rows`` are in memory, by number. ``entries`` names the journal entry of each one that the table lacks."""
+    """The part of a table that is in memory.
+
+    ``rows`` are in memory, by number. ``entries`` names the journal entry of each one that the table lacks.
+    """
 
     def __init__(self, store: Store, name: str, kind: type[Any]) -> None:
         columns = [field.name for field in fields(kind)]
@@ -204,7 +207,7 @@ class Rows:
         self._by_record: dict[Hashable, int] = {}
         self._by_current: dict[Hashable, int] = {}
         self._by_chain: dict[int, set[int]] = {}
-        """Only the unanswered requests."""
+        """The numbers of the unanswered requests, by chain."""
         self._queues: defaultdict[str, Queue] = defaultdict(Queue)
         self._unanswered = self._journal_bytes = self._last_entry = 0
         self._journal: deque[tuple[int, int, list[list[int]]]] = deque()

@@ -15,7 +15,7 @@ from p2pledger.services.fix.message import Message, Value
 from p2pledger.services.fix.tags import Tag
 
 ENTRY_BYTES: Final = 512
-"""More than one book takes."""
+"""An upper bound on the size of one book's entry."""
 MAX_FRAGMENT: Final = 100
 _BY_SYMBOL: Final = "0"
 _BY_MARKET: Final = "5"
@@ -63,7 +63,7 @@ def security_lists(
 
 
 def _entry(market: Market, line: BookLine, *, is_44: bool) -> dict[int, Value]:
-    """The fields are in each version's order. Text has the terms for which a version has no field."""
+    """Return a book's entry, in the version's field order. Text has the terms for which the version has no field."""
     words = [f"tick {line.tick}", line.buy_lot and f"buy lot {line.buy_lot}", f"quoted per {line.quoted_per}"]
     text = wire_text(", ".join(filter(None, (*words, "members only" * line.members_only))))
     if is_44:

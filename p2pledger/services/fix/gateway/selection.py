@@ -42,7 +42,7 @@ def _account(message: Message) -> str:
 
 
 def check_selection(message: Message, session: SessionConfig) -> None:
-    """Refuse a q or an AF for any fault that shows without the ledger."""
+    """Validate a mass cancel (q) or mass status request (AF), as far as that is possible without the ledger."""
     require_supported(message)
     tag = Tag.MassCancelRequestType if message.type == "q" else Tag.MassStatusReqType
     if (message[tag] == _OF_A_SECURITY) != any((symbol_of(message), isin_of(message))):

@@ -46,7 +46,7 @@ from p2pledger.services.fix.store import Store
 _MIN_PAUSE_S: Final = 0.1
 _MAX_PAUSE_S: Final = 5.0
 _SHUTDOWN_S: Final = 10.0
-"""For the cancellations on disconnect. The next start finishes them otherwise."""
+"""The time allowed at shutdown for cancel on disconnect. The next start finishes any remaining cancellations."""
 _STARTS_AT_ONCE: Final = 8
 _SPARE_CONNECTIONS: Final = 256
 
@@ -111,7 +111,10 @@ async def _start(runners: list[_Runner], nursery: trio.Nursery) -> None:
 
 
 def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
-    """The gateway is ready while any tenant has the ledger. Certificates are read once, like those in use."""
+    """Set the probe's status and metrics. The gateway is ready while any tenant reaches the ledger.
+
+    Certificates are read once, like those in use.
+    """
     files = (
         {"certificate": config.tls.certificate, "client_authority": config.tls.client_authority} if config.tls else {}
     )
@@ -147,21 +150,21 @@ class _Runner:
     def __init__(self, config: Config, tenant: Tenant, intake: Intake, keypair: Keypair) -> None:
         self._config, self.tenant, self._intake, self._keypair = config, tenant, intake, keypair
         self.scope = trio.CancelScope(shield=bool(tenant.abandoned_before))
-        """With cancel on disconnect, the tenant works on after its sessions were logged out."""
+        """The tenant's cancel scope. With cancel on disconnect it is shielded, to keep working after the logouts."""
         self.where = f"tenant {tenant.config.comp_id}"
         self.has_tried = trio.Event()
         self.failure: P2PLedgerError | None = None
         self._client: Client | None = None
 
     async def final_height(self) -> int:
-        """Ask through the tenant's own session."""
+        """Return the ledger's final height, asked through the tenant's own session."""
         if self.failure is not None or self._client is None:
             raise CannotConnect(self.failure.what if self.failure else "it has not started")
         return await self._client.final_height()
 
     @property
     def is_hopeless(self) -> bool:
-        """Whether it has failed, unless it has worked before and only lacks the ledger now."""
+        """Whether the tenant has failed for good: it is misconfigured, or has failed without ever having worked."""
         is_new = not self.tenant.records.is_claimed()
         return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
 

@@ -33,7 +33,7 @@ _log: Final = logging.getLogger("p2pledger.fix")
 
 
 class Tenant:
-    """All methods that write need a transaction of the store."""
+    """One party with its FIX sessions and rows. All methods that write need a transaction of the store."""
 
     def __init__(self, config: TenantConfig, rows: Rows) -> None:
         self.config, self.store, self.clock = config, rows.store, Clock()
@@ -53,7 +53,7 @@ class Tenant:
             self.abandon(name)
 
     def notify(self, session: str) -> None:
-        """A session's queue of requests has changed."""
+        """Signal that a session's queue of requests has changed."""
         if (event := self._changed.pop(session, None)) is not None:
             event.set()
 
@@ -65,7 +65,7 @@ class Tenant:
         await self._held[session].wait()
 
     def abandon(self, session: str, recovered: int = 0) -> None:
-        """A session's connection has ended, or the stream has brought an order of an earlier one."""
+        """Start cancel on disconnect, after a connection ends or the stream delivers an order of an earlier one."""
         if session not in self.abandoned_before:
             return
         if recovered:
