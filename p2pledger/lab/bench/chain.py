@@ -50,7 +50,7 @@ class Chain:
     def block(
         self, time_ms: int, transactions: Sequence[bytes] = (), *, may_fail: bool = False
     ) -> tuple[Outcome, float]:
-        """(what came of it, processor time in seconds)."""
+        """Execute a block, and return its outcome and its processor time in seconds."""
         self._height += 1
         columns = []
         if transactions:
@@ -72,7 +72,7 @@ class Chain:
         return self.signed_all((operation,), *signers)
 
     def signed_all(self, operations: Sequence[Operation], *signers: str) -> bytes:
-        """One transaction, with signatures of zeros: who signed is what counts here."""
+        """Return one transaction with all-zero signatures. Only the signers matter here."""
         self._salts += 1
         salt, payer = self._salts.to_bytes(16, "big"), account_named(signers[0])
         body = Transaction(self._spec.network_id, self._height + 100_000, salt, payer, tuple(operations)).encode()

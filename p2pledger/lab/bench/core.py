@@ -65,7 +65,7 @@ class Figure:
     ours: Timing
     peers: tuple[Timing, ...] = ()
     target: float | None = None
-    """What the ratio to the first peer should be at least; without a peer, items a second."""
+    """The minimum ratio to the first peer library; without a peer, the minimum items per second."""
 
     def ratio(self, peer: Timing) -> float:
         return peer.median_ns / self.ours.median_ns
@@ -77,7 +77,7 @@ class Figure:
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """Where the figures come from."""
+    """The machine and the build that produced the figures."""
 
     cpu: str
     level: str
@@ -178,7 +178,7 @@ def _at_levels(
 
 
 def canary(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """The state of the machine: the same loop everywhere, which nothing of ours can make faster."""
+    """Time a fixed Python loop that no change of ours can speed up, to show the machine's condition."""
 
     def loop() -> int:
         number = 1
@@ -204,7 +204,7 @@ def hashing(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def hashlib_merkle_root(leaves: Sequence[bytes]) -> bytes:
-    """The loop that one would write."""
+    """Compute a Merkle root with a plain ``hashlib`` loop, as a baseline."""
     level = [hashlib.sha256(b"\0" + leaf).digest() for leaf in leaves]
     while len(level) > 1:
         pairs = [hashlib.sha256(b"\1" + level[i] + level[i + 1]).digest() for i in range(0, len(level) - 1, 2)]
@@ -238,7 +238,7 @@ def merkle(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def signatures(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """Messages of 200 bytes. No key is seen twice but where it is said."""
+    """Benchmark signature checks on 200-byte messages. Keys are distinct unless a figure says otherwise."""
     count = amounts.of(8192, 64)
     keys, both, messages = _signed_messages(count, count)
     peers = _verifiers(keys, both, messages, min(PEER_SIGNATURES, count))
@@ -380,7 +380,7 @@ def tree(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def memory(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """Bytes by which this process grows for a holding and its account: bytes in the place of nanoseconds."""
+    """Measure the process's memory growth per holding and account. The figures are bytes, not nanoseconds."""
     count = max(1000, amounts.accounts // 5)
     _filled(1000, {}).release()  # what is needed once
     before = _resident_bytes()
@@ -449,7 +449,7 @@ def _verify_next(batches: Iterator[tuple[bytes, bytes, list[bytes]]]) -> bytes:
 
 
 def _verifiers(keys: bytes, both: bytes, messages: Sequence[bytes], count: int) -> list[Contender]:
-    """Loops over what checks one signature at a time."""
+    """Return a loop for each library that verifies one signature at a time."""
     from nacl.signing import VerifyKey
 
     triples = [(keys[32 * i : 32 * i + 32], both[64 * i : 64 * i + 64], messages[i]) for i in range(count)]

@@ -31,7 +31,9 @@ _NAMES: Final = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "broker": 
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """``items`` of something in so many blocks: processor time of the middle and longest block, an item, and all."""
+    """The processor time for ``items`` in so many blocks: of the median and the longest block, per item, and in
+    total.
+    """
 
     what: str
     items: int
@@ -64,7 +66,7 @@ class _Ledger(Chain):
         self._spread(holders)
 
     def _spread(self, holders: int) -> None:
-        """Hands the bonds out, row by row: transfers would take longer than all that is measured."""
+        """Write the holders' rows directly, since transfers would take longer than the whole measurement."""
         policy, broker = Account(Policy.of(self._maker.public_key)).encode(), account_named("broker")
         with self.version.branch() as branch:
             for number in range(holders - 1):
@@ -99,7 +101,7 @@ class _Ledger(Chain):
             self.block(time_ms, [self.signed(each, "csdc", "icbc")])
 
     def transfers(self, count: int) -> list[bytes]:
-        """Of one bond, to and fro."""
+        """Return transfers of one bond, back and forth."""
         pairs = (("broker", "dealer"), ("dealer", "broker"))
         return [
             self.signed(Transfer(account_named(source), account_named(target), _BOND, 1), source)

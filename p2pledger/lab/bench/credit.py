@@ -54,7 +54,9 @@ class CreditDesk(VenueDesk):
         self._given[trade.buyer, trade.money] += trade.price
 
     async def faults(self, settled: Iterable[Trade]) -> tuple[str, ...]:
-        """What is wrong unless each limit and position has freed exactly what its broker gave, and none is in use."""
+        """Return the faults: each limit and position must have freed exactly what its broker delivered, and be
+        unused.
+        """
         given = Counter({(account_named(name), asset_id(text)): units for (name, text), units in self._given.items()})
         for trade in settled:
             given[account_named(trade.seller), asset_id(trade.source)] += trade.quantity

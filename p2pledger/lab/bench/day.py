@@ -55,7 +55,7 @@ _PER_BLOCK: Final = 2_000
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """Of the blocks that enter and settle the trades. ``elapsed_s`` includes making their transactions."""
+    """The cost of the blocks that enter and settle the trades. ``elapsed_s`` includes building their transactions."""
 
     blocks: int
     processor_s: float
@@ -203,7 +203,7 @@ class _Run:
         return Cost(len(seconds), round(sum(seconds), 3), round(time.monotonic() - begun_s, 3))
 
     def ended(self) -> list[Ended]:
-        """What the ledger says of each trade. Its holdings must be what the trades add up to."""
+        """Return the ledger's outcome of each trade, and check that the holdings match the trades."""
         books, ended = Books(self._chain.version), []
         for position, net in nets_of(self._trades).items():
             assert books.holding(*position).free == self._opening.get(position, 0) + net, "a holding is wrong"

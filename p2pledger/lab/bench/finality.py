@@ -73,7 +73,9 @@ class Settings:
 
 
 def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Results:
-    """Runs everything and keeps it in the folder. InvalidInput before anything is run; P2PLedgerError of a run."""
+    """Run the whole measurement and store it in the folder. Raises InvalidInput before anything runs, and
+    P2PLedgerError if a run fails.
+    """
     plans = [plan.check() for plan in settings.plans()]
     folder.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(folder)

@@ -44,7 +44,7 @@ class Settings:
     plan: SpreadPlan
 
     def plans(self) -> list[SpreadPlan]:
-        """In the order in which they are run. InvalidInput for what is no load."""
+        """Return the plans in the order of their runs. Raises InvalidInput for an invalid load."""
         return [
             replace(_loaded(self.plan, load), seed=self.plan.seed + turn).check()
             for turn in range(self.runs)
@@ -67,7 +67,9 @@ def _loaded(plan: SpreadPlan, load: str) -> SpreadPlan:
 
 
 def measure_gossip(settings: Settings, folder: Path, progress: Progress) -> Results:
-    """Runs everything and keeps it in the folder. InvalidInput before anything is run; P2PLedgerError of a run."""
+    """Run the whole measurement and store it in the folder. Raises InvalidInput before anything runs, and
+    P2PLedgerError if a run fails.
+    """
     plans = settings.plans()
     folder.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(folder)
@@ -113,7 +115,7 @@ def _row(runs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def _sustained(run: Mapping[str, Any]) -> bool:
-    """Whether the backlog behind the warm-up did not grow."""
+    """Return whether the backlog did not grow after the warm-up."""
     plan = run["plan"]
     points = [(at / _SAMPLES_PER_S, float(left)) for at, left in enumerate(run["backlog"], start=1)]
     points = [(at_s, left) for at_s, left in points if at_s >= plan["warmup_s"]]

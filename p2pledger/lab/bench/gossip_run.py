@@ -88,7 +88,7 @@ class SpreadPlan:
         return self
 
     def moments(self) -> list[float]:
-        """When payloads fall due, in seconds. InvalidInput for arrivals that are none."""
+        """Return the due times of the payloads, in seconds. Raises InvalidInput for an invalid arrival pattern."""
         return list(Arrivals.parse(self.arrivals).due_s(self.seconds, self.seed)) or [0.0]
 
     def edges(self) -> list[tuple[int, int]]:
@@ -113,14 +113,14 @@ class SpreadPlan:
 
 @dataclass(frozen=True, slots=True)
 class SpreadRun:
-    """What came of it. ``latencies`` are those of the last node, of payloads due behind the warm-up."""
+    """The result of a run. ``latencies`` are those of the last receiver, for payloads due after the warm-up."""
 
     plan: SpreadPlan
     submitted: int
     delivered: int
-    """To all."""
+    """The payloads that reached all nodes."""
     deliveries: int
-    """To one node each; all would be ``submitted * (nodes - 1)``."""
+    """The deliveries to single nodes; ``submitted * (nodes - 1)`` if none is missing."""
     latencies: Histogram
     lag_p99_ms: float
     offered_per_s: float
@@ -311,7 +311,7 @@ class _Payloads(Sequence[bytes]):
 
 
 async def _connect(nodes: Sequence[_Node], edges: Sequence[tuple[int, int]], nursery: trio.Nursery) -> None:
-    """Everybody listens, dials those of its edges, and is waited for."""
+    """Start all nodes, dial the sessions of the graph, and wait until they are open."""
     ports = [await node.sessions.listen("127.0.0.1", 0) for node in nodes]
     neighbours: list[dict[bytes, tuple[str, int]]] = [{} for _ in nodes]
     for one, other in edges:

@@ -1,4 +1,4 @@
-"""How rows of measurements are shown to people: in words with their units, and without what says nothing.
+"""Formats result rows for display: headings in words with units, and no uninformative columns.
 
 Rows keep short names with the unit at the end (``p99_ms``, ``cores_used``), for programs. Here they become words.
 """
@@ -61,7 +61,7 @@ _HEADINGS: Final[Mapping[str, str]] = MappingProxyType(
         "wire_out_max": "bytes sent for each byte, at most",
     }
 )
-"""Names that say too little, or the wrong thing, when only their unit is told apart."""
+"""Explicit headings for the fields whose names would be unclear or misleading."""
 _UNITS: Final = (
     ("_per_s", " per second"),
     ("_share", " (%)"),
@@ -71,13 +71,13 @@ _UNITS: Final = (
     ("_s", " (s)"),
 )
 _PERCENT: Final = frozenset({"fill", "share", "upper_bound", "last_pass", "first_fail"})
-"""Shares of 1 whose names do not end so."""
+"""The fields that hold fractions of 1 although their names do not say so."""
 _VERDICTS: Final = ("correct", "sustained", "passed")
 TEXTS: Final = frozenset(
     {"arrivals", "check", "faults", "figure", "item", "kind", "near", "node", "refusal", "stage", "what", "why"}
     | {"member", "outcome", "reasons"}
 )
-"""Columns of words: they are read from the left, and may take several lines."""
+"""The text columns, which are left-aligned and may wrap."""
 
 
 def heading(name: str) -> str:
@@ -96,8 +96,9 @@ def heading(name: str) -> str:
 
 
 def telling_columns(rows: Sequence[Mapping[str, Any]]) -> list[str]:
-    """The columns that are worth their room. Those of an interval stand in the cells of its figure; a verdict is always
-    told, above all where it is no."""
+    """Return the columns worth showing. An interval is shown in its figure's cell, and a verdict is always shown,
+    especially a negative one.
+    """
     if not rows:
         return []
     inside = {f"{name.removesuffix('_ms')}_{end}_ms" for name in rows[0] for end in ("low", "high")}
@@ -135,5 +136,5 @@ def cell_text(row: Mapping[str, Any], name: str) -> str:
 
 
 def _number(value: float, digits: int = 4) -> str:
-    """With thousands apart, and no more digits than say something."""
+    """Format a number with thousands separators and only its significant digits."""
     return f"{value:,}" if type(value) is int else f"{value:,.{digits}g}" if abs(value) < 1_000 else f"{value:,.0f}"

@@ -1,4 +1,4 @@
-"""Latencies in a histogram that keeps three significant digits, can be merged, and knows what it did not see.
+"""A mergeable latency histogram with three significant digits, which also counts samples that never ended.
 
 Theory. A percentile of latencies is only honest if everything that was due is in it. What was given up, or had not
 ended when the run did, took at least as long as was waited for; left out, it would make a slow system look fast. So a
@@ -28,7 +28,7 @@ _HALF: Final = _EXACT // 2
 _MOST_BYTES: Final = 16_777_216
 _RARE: Final = 0.999
 _RARE_SAMPLES: Final = 10_000
-"""Fewest samples of which a share of 99.9 % and more is told."""
+"""The fewest samples for which the 99.9th and higher percentiles are reported."""
 
 
 def bucket_of(microseconds: int) -> int:
@@ -135,7 +135,7 @@ class Histogram:
         return f"> {self.limit_us / 1000:g}" if value is None else f"{value / 1000:.4g}"
 
     def milliseconds(self, share: float) -> float | str | None:
-        """The same for JSON: a number, ``"> 5000"``, or None."""
+        """Return a percentile for JSON: a number of milliseconds, a text such as ``"> 5000"``, or None."""
         text = self.text(share)
         if text == "-":
             return None

@@ -93,7 +93,7 @@ class DelayFigure:
 
     @property
     def deviation(self) -> float:
-        """Share of the manifest's figure; 0 where that is 0."""
+        """The deviation as a share of the manifest's figure; 0 if that is 0."""
         return self.measured_ms / self.manifest_ms - 1 if self.manifest_ms else 0.0
 
     @property
@@ -103,14 +103,14 @@ class DelayFigure:
 
 @dataclass(frozen=True, slots=True)
 class RateFigure:
-    """What a node gets through to others at the same time, in megabits of frames a second."""
+    """The throughput from one node to several others at once, in megabits of frames per second."""
 
     source: str
     targets: tuple[str, ...]
     manifest_mbit: float
     measured_mbit: float
     is_judged: bool
-    """Not where packets are lost: that costs time, and no line of a manifest says how much."""
+    """False on a lossy link, for which the manifest implies no exact rate."""
 
     @property
     def deviation(self) -> float:
@@ -302,7 +302,7 @@ async def measure(
 
 @dataclass(frozen=True, slots=True)
 class KernelFigure:
-    """The same by the kernel's queueing discipline and by ours. ``skipped`` says why there is no figure."""
+    """A figure under the kernel's traffic shaping and under ours. ``skipped`` says why there is none."""
 
     what: str
     unit: str

@@ -85,7 +85,7 @@ _LOOK_AGAIN_S: Final = 1.0
 _MIN_SIGNED_AHEAD_S: Final = 0.05
 _MAX_SIGNED_AHEAD_S: Final = 10.0
 _REMEMBERED_S: Final = 60.0
-"""After its limit, for which a transaction can still turn out to be committed. It bounds the memory under overload."""
+"""How long after its time limit a transaction can still be found committed. It bounds the memory under overload."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,7 +382,7 @@ async def _wait_for_start(start_ms: int, ahead_s: float, progress: Progress) -> 
 
 
 async def _require_opening(load: Generator) -> None:
-    """A gateway tries to connect for ever."""
+    """Check that a session can be opened, since a gateway would retry forever."""
     with trio.move_on_after(_CONNECT_WITHIN_S):
         await load.opened.wait()
         return

@@ -1,4 +1,4 @@
-"""Where a figure comes from: the machine, the system on it, and how fast its disk keeps a promise."""
+"""Describes the machine that produced a figure: its hardware, its system and its disk's sync latency."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ _PLAIN, _RULED, _CASH = asset_id("US0378331005@CSDC"), asset_id("DE0005140008@CS
 _LIMITS: Final = core.Limits(1_000_000, 256, 16, 65_536, 1_000_000)
 
 Mix = tuple[str, Callable[[], Outcome]]
-"""What a block is made of, and its execution."""
+"""The name of a block's mix of transactions, and the function that executes it."""
 
 
 class Market:
@@ -77,7 +77,7 @@ class Market:
         self._open()
 
     def blocks(self) -> Iterator[Mix]:
-        """The same number of transfers between the same brokers, with ever more that bear rules."""
+        """Return blocks with the same transfers between the same brokers, and a growing share under rules."""
         dice = random.Random(1)
         pairs = [dice.sample(self._names, 2) for _ in range(self.count)]
         offers = [self._offer(seller) for seller, _ in pairs]
@@ -183,7 +183,7 @@ class Market:
         return self._signed([Instruct(account_named(by), salt, Origin.PARTY, account_named(other), "", *terms)], by)
 
     def _signed(self, operations: Sequence[Operation], *signers: str) -> bytes:
-        """With signatures of zeros: who signed is what counts here."""
+        """Return a transaction with all-zero signatures. Only the signers matter here."""
         body = Transaction(
             self._spec.network_id,
             self._height + 100_000,

@@ -63,6 +63,6 @@ class NettingDesk(VenueDesk):
         self._entered += 1
 
     async def faults(self, entered: Iterable[Trade]) -> tuple[str, ...]:
-        """What is wrong unless the cycles have settled all trades."""
+        """Return the faults, if the cycles have not settled all trades."""
         wanted = self._entered + sum(1 for _ in entered)
         return (f"cycles settled {self._settled:,} of {wanted:,} trades",) if self._settled != wanted else ()

@@ -19,7 +19,7 @@ _WIDTH: Final = 720
 _HEIGHT: Final = 320
 _LEFT, _TOP, _BOTTOM = 64, 16, 44
 _NAME_GAP: Final = 26
-"""Between the plot and the names of its lines: room for what leads from one to the other."""
+"""The gap between the plot and its labels, for the leader lines."""
 _LETTER, _LETTERS, _TEXT_LINE = 7.6, (8, 32), 15
 """Width of a letter; fewest and most letters for which the names have room; height of a line of text."""
 _COLOURS: Final = 6
@@ -188,7 +188,7 @@ def _draw(number: int, line: Line, horizontal: _Axis, vertical: _Axis) -> Iterab
 
 
 def _names(lines: Sequence[Line], horizontal: _Axis, vertical: _Axis) -> Iterable[str]:
-    """The name of each line at the right, with what leads to its end."""
+    """Return each line's label at the right, with a leader line to its end."""
     ends = [(horizontal.at(line.points[-1][0]), vertical.at(line.points[-1][1])) for line in lines]
     start = horizontal.end + _NAME_GAP
     for number, y in enumerate(apart([end[1] for end in ends], vertical.end, vertical.start)):
@@ -199,8 +199,9 @@ def _names(lines: Sequence[Line], horizontal: _Axis, vertical: _Axis) -> Iterabl
 
 
 def apart(wanted: Sequence[float], top: float, bottom: float) -> list[float]:
-    """Heights between ``top`` and ``bottom``, a line of text from each other at least, as near to the wanted ones as
-    that allows, and in their order."""
+    """Return label positions between ``top`` and ``bottom``: in order, at least one text line apart, and as near to the
+    wanted positions as possible.
+    """
     order = sorted(range(len(wanted)), key=lambda number: wanted[number])
     placed = [0.0] * len(wanted)
     least = top

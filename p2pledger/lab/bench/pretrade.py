@@ -31,14 +31,14 @@ _Columns = tuple[list[bytes], list[bytes], list[int]]
 
 @dataclass
 class Checker:
-    """Give ``run`` to ``run_plan`` as ``meanwhile``. Latencies are of the calls that fell due behind the warm-up."""
+    """Give ``run`` to ``run_plan`` as ``meanwhile``. Latencies are of the calls that fell due after the warm-up."""
 
     plan: Plan
     checks_per_s: int = 20_000
     call_size: int = MOST_CHECKS
     latencies_s: list[float] = field(default_factory=list)
     heights: set[int] = field(default_factory=set)
-    """Of the states that answered."""
+    """The heights of the states that answered."""
     wrong_calls: int = 0
 
     async def run(self, cluster: Cluster, world: World, task_status: trio.TaskStatus[None]) -> None:

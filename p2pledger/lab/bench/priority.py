@@ -1,4 +1,4 @@
-"""Who runs first where the load and the nodes share processors.
+"""Gives the load generator scheduling priority when it shares processors with the nodes.
 
 A generator that waits for a node to yield the processor is late, and then its lateness is in the latencies: they would
 be the scheduler's and not the ledger's. A client of its own machine does not wait so. Where the system permits it
@@ -17,7 +17,7 @@ __all__ = ["ahead_of_others", "may_run_ahead"]
 
 @contextmanager
 def ahead_of_others() -> Iterator[bool]:
-    """The calling thread runs before all ordinary ones; says whether it does. Its children do not inherit it."""
+    """Give the calling thread real-time priority, and report whether that worked. Its children do not inherit it."""
     if not hasattr(os, "sched_setscheduler"):
         yield False
         return
@@ -35,6 +35,6 @@ def ahead_of_others() -> Iterator[bool]:
 
 
 def may_run_ahead() -> bool:
-    """Whether this process is permitted to."""
+    """Return whether this process may use real-time priority."""
     with ahead_of_others() as is_ahead:
         return is_ahead

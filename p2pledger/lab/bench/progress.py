@@ -8,10 +8,10 @@ __all__ = ["Progress"]
 
 
 class Progress(Protocol):
-    """Whoever watches a measurement."""
+    """Receives a measurement's progress."""
 
     def say(self, sentence: str, /) -> None:
-        """What is being done."""
+        """Report the current step."""
 
     def show(self, elapsed_s: float, expected_s: float, done: int, /) -> None:
-        """How far the window is, several times a second."""
+        """Report the window's progress. It is called several times a second."""

@@ -1,4 +1,4 @@
-"""How a block spreads, on two clocks, and what its size does to it.
+"""Measures block propagation on two clocks, and how it depends on block size.
 
 *Data*. Batches are streamed ahead of their ordering. This clock starts with the first byte that any maker sends of any
 batch that a block names, and stops when nodes with X % of the voting weight have found all of them right; S is the
@@ -69,7 +69,7 @@ class BlockTimes:
 
 
 def distinct_shares(weights: Mapping[str, int]) -> tuple[int, ...]:
-    """Of ``SHARES`` those that ask for different weights."""
+    """Return the ``SHARES`` that need distinct weights."""
     total = sum(weights.values())
     found: dict[int, int] = {}
     for share in SHARES:
@@ -130,7 +130,7 @@ def _broadcast_us(timelines: Timelines, name: str, items: Sequence[bytes]) -> li
 def _informed(
     timelines: Timelines, weights: Mapping[str, int], block: bytes, made_us: int
 ) -> tuple[tuple[float, float], ...]:
-    """How much of the weight builds on a block, over time: its producer at once, others when they have executed it."""
+    """Return the weight that builds on a block, over time: its producer at once, others once they have executed it."""
     producer = timelines.made_by.get(block)
     known = []
     for name, weight in weights.items():
@@ -145,7 +145,7 @@ def _informed(
 
 
 def _all_checked(timelines: Timelines, name: str, batches: Sequence[bytes]) -> int | None:
-    """When the last of the batches was found right there; one's own ones are when they are made."""
+    """Return when a node had validated the last of the batches. Its own count from their creation."""
     latest = 0
     for batch in batches:
         stage = Stage.MADE if timelines.made_by.get(batch) == name else Stage.CHECKED

@@ -224,7 +224,7 @@ def _gossip_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterat
 
 
 def _is_as_asked(plan: Mapping[str, Any], asked: Mapping[str, Any]) -> bool:
-    """Whether a run was of the network that was asked about, and not one from which something had been taken away."""
+    """Return whether a run used the requested network, and not a variant with a constraint removed."""
     same = all(plan[name] == asked[name] for name in ("workload", "network", "disk"))
     delay = "batch_delay_ms"
     return same and plan["parameters"].get(delay) == asked["parameters"].get(delay)
@@ -285,7 +285,7 @@ def _tune_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iterator
 
 
 def _curves(title: str, runs: Sequence[Mapping[str, Any]]) -> str:
-    """Of the runs that were right, and whose generator was not too late: the others have no figures."""
+    """Return the curves of the correct runs whose generator was in time. Other runs have no figures."""
     merged: dict[str, Histogram] = {}
     for run in runs:
         histogram = histogram_of(run)

@@ -116,12 +116,12 @@ class Results:
                 raise _unreadable(path, error) from error
 
     def finish(self, rows: Sequence[Mapping[str, Any]], summary: Mapping[str, Any] | None = None) -> None:
-        """The last run is in: the results are complete."""
+        """Mark the results as complete, after the last run."""
         self.summary, self.status = dict(summary or {}), "complete"
         self.keep(rows)
 
     def keep(self, rows: Sequence[Mapping[str, Any]]) -> None:
-        """The rows of the runs that are in, whether others follow or not."""
+        """Store the rows of the runs so far."""
         self.rows = [dict(row) for row in rows]
         if self.rows:
             titles = list(dict.fromkeys(title for row in self.rows for title in row))

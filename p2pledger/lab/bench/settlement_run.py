@@ -85,16 +85,17 @@ _DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: Netting
 _SAMPLE_S: Final = 0.25
 """Time between two points of the series."""
 SLOT_S: Final = 0.001
-"""Least time within which orders fall due that travel together."""
+"""The shortest slot. Orders that fall due in one slot are sent together."""
 _OPEN_WITHIN_S: Final = 120.0
 _AGREE_WITHIN_S: Final = 60.0
 _FINALITIES: Final = 3
-"""Times as long as a block takes to become final, for which a cluster is waited for in any case."""
+"""The minimum wait for a cluster, in multiples of a block's time to finality."""
 _LAG_LIMIT_MS: Final = 1.0
 """Lateness that a generator is always allowed."""
 _LAG_SHARE: Final = 0.05
-"""Lateness that it is allowed where that is more, as a share of the median latency. Orders wait for a third of it at
-most, so that several travel in one message: it costs the same whatever it carries."""
+"""The generator's allowed lag as a share of the median latency, if that is greater. Orders wait for at most a third of
+it so that they share a message, whose cost does not depend on its size.
+"""
 IN_MEMORY: Final = 100_000
 """Signed orders that wait in memory. Further ones wait in a file."""
 NATIVE: Final = "native"
@@ -198,7 +199,7 @@ class Plan:
             require_installed()
 
     def moments(self) -> list[float]:
-        """When orders fall due, in seconds. InvalidInput for arrivals that are none."""
+        """Return the due times of the orders, in seconds. Raises InvalidInput for an invalid arrival pattern."""
         return list(moments_of(self))
 
     def cluster_parameters(self) -> Parameters:
@@ -238,17 +239,18 @@ class Usage:
 
 
 def lag_allowed_ms(latencies: Histogram) -> float:
-    """How late the 99th percentile of the messages of a generator may leave, for its latencies to be the ledger's:
-    the greater of 1 ms and 5 % of their median."""
+    """Return the generator's allowed lag at the 99th percentile: the greater of 1 ms and 5 % of the median latency.
+    With more, the latencies would not be the ledger's.
+    """
     median_us = latencies.percentile_us(0.5) if len(latencies) else None
     return max(_LAG_LIMIT_MS, _LAG_SHARE * (latencies.limit_us if median_us is None else median_us) / 1000)
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What came of a plan. Counts and latencies are of the orders behind the warm-up.
+    """The result of a plan. Counts and latencies cover the orders after the warm-up.
 
-    submitted = committed + rejected + timed_out + unfinished. ``series``: every quarter of a second behind the opening
+    submitted = committed + rejected + timed_out + unfinished. ``series``: every quarter of a second after the opening
     of the window, how many orders had fallen due and how many were final, from the first.
     """
 
@@ -263,13 +265,13 @@ class Run:
     offered_per_s: float
     committed_per_s: float
     blocks: int
-    """Of the whole run, including the warm-up and the wait for the last orders."""
+    """The blocks of the whole run, including the warm-up and the wait for the last orders."""
     nullified: int
     """Views that were nullified (simplex); slots that were missed or reverted (dpos, poa); 0 under pow and pos."""
     transaction_bytes: float
-    """Of the average order."""
+    """The mean size of an order."""
     block_times: tuple[BlockTimes, ...]
-    """Blocks made behind the warm-up and within the window; empty without a trace."""
+    """Blocks made after the warm-up and within the window; empty without a trace."""
     series: tuple[tuple[float, int, int], ...]
     nodes: tuple[Usage, ...]
     faults: tuple[str, ...]
@@ -651,7 +653,7 @@ async def _judge(
     first_height: int,
     flow: OrderFlowDesk | None,
 ) -> tuple[tuple[str, ...], int]:
-    """The gate: what is wrong, and how high the chain is."""
+    """Run the final correctness checks, and return their faults and the chain's height."""
     faults = tally.faults()
     within_s = max(_AGREE_WITHIN_S, _FINALITIES * _final_s(plan))
     standings = await wait_agreement(cluster, within_s, load.last_height)
@@ -719,7 +721,7 @@ def failed_slots(taken: Collection[int], waits: Iterable[tuple[float, float]], s
     """Slots through which somebody waited from beginning to end, and from which no block is on the final chain.
 
     It was missed, or its block was reverted. A slot in which nobody waited has not failed: poa rests without work.
-    Behind the last block of the chain nothing is said. ``waits``: (from, to), in seconds since slot 0 began.
+    Slots after the chain's last block are not counted. ``waits``: (from, to), in seconds since slot 0 began.
     """
     last = max(taken, default=-1)
     needed: set[int] = set()
@@ -729,7 +731,7 @@ def failed_slots(taken: Collection[int], waits: Iterable[tuple[float, float]], s
 
 
 def _block_times(directory: Path, weights: Mapping[str, int], plan: Plan, opened_us: int) -> tuple[BlockTimes, ...]:
-    """Of the blocks that were made behind the warm-up and before the window closed."""
+    """Return the times of the blocks made between the end of the warm-up and the end of the window."""
     if not plan.trace:
         return ()
     traces = [read_trace(node_directory(directory, name) / TRACE_FILE) for name in weights]

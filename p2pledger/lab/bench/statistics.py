@@ -1,4 +1,4 @@
-"""What may be said of a handful of runs: medians, intervals, lines and bounds.
+"""Statistics for a small number of runs: medians, confidence intervals, regression lines and bounds.
 
 Theory. Samples of one run are not independent: a stall makes a thousand of them late at once. So whatever is uncertain
 is estimated from *whole runs*: the bootstrap (Efron 1979) draws runs, not samples. The slope of a backlog over time is
@@ -148,7 +148,7 @@ def quantile_line(points: Sequence[tuple[float, float]], quantile: float = 0.5) 
 
 
 def failure_bound(failures: int, trials: int, confidence: float = 0.95) -> float:
-    """The greatest chance of failure that so few failures in so many trials do not yet speak against (one-sided)."""
+    """Return the one-sided upper confidence bound of the failure probability, given these failures and trials."""
     if not 0 <= failures <= trials or not trials:
         raise InvalidInput(f"{failures} failures in {trials} trials", code="usage")
     if failures == trials:

@@ -161,7 +161,7 @@ async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
 
 
 async def _lighter(plan: StoragePlan, stopped: Cluster, faults: list[str], progress: Progress) -> dict[str, float]:
-    """The figures of a pruned node and of a light client. What is wrong is added to ``faults``."""
+    """Measure a pruned node and a light client, and add any problems to ``faults``."""
     progress.say("pruning")
     directory, name = stopped.directory, stopped.nodes[0]
     folder, state = node_directory(directory, name), directory.with_name("light.state")
@@ -203,8 +203,9 @@ def _cluster(plan: StoragePlan, directory: Path) -> Cluster:
 
 
 async def _agree(cluster: Cluster) -> frozenset[Any]:
-    """Where all nodes stand once they have come to rest: the empty block that carries the last roots comes later than
-    they agree. P2PLedgerError if they do not come to agree."""
+    """Return the nodes' common position once they are idle, which is after the empty block with the last roots. Raises
+    P2PLedgerError if they do not agree.
+    """
     before: frozenset[Any] = frozenset()
     while True:
         standings = await wait_agreement(cluster, 60.0)

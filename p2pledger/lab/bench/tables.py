@@ -1,4 +1,4 @@
-"""What the rows of several measurements have in common: percentiles of runs together, and how sure they are."""
+"""Columns that several benchmarks share: percentiles over all runs, and their confidence intervals."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _merged(histograms: Sequence[Histogram]) -> Histogram:
 
 
 def _percentile_ms(share: float, histograms: Sequence[Histogram]) -> float:
-    """Of the runs together; the limit stands for what lies above it."""
+    """Return a percentile of the merged runs, or the histogram's limit if it lies above that."""
     merged = _merged(histograms)
     found = merged.percentile_us(share)
     return (merged.limit_us if found is None else found) / 1000

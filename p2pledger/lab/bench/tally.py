@@ -41,7 +41,7 @@ class Tally:
         self.forgotten = 0
         """Orders after the warm-up that timed out, and that the generator no longer holds."""
         self.committed_in_window = 0
-        """Whenever they fell due: a backlog of the warm-up counts for nobody."""
+        """The orders committed within the window, whenever they fell due."""
         self.on_wait: Callable[[float, float], None] | None = None
         """Told when each committed order fell due, and when it ended."""
         self.kinds: defaultdict[str, Histogram] = defaultdict(lambda: Histogram(self.latencies.limit_us))

@@ -44,11 +44,11 @@ CREDIT: Final = "credit"
 NETTING: Final = "netting"
 PROGRAMS: Final = "programs"
 THOUSAND_LEG: Final = "thousand-leg"
-"""Name of the workload whose orders are made on the ledger; here is only its world."""
+"""The workload whose orders are built from the ledger. This module supplies only its world."""
 ORDERS: Final = "orders"
-"""The same holds for this one: its trades result from matching."""
+"""The workload whose trades result from matching. This module supplies only its world."""
 MARKET: Final = "market"
-"""And for this one, which also adds its investors to the world."""
+"""The mixed workload, which adds its investors to the world. This module supplies only that world."""
 _COLUMNS: Final = ("seller", "buyer", "asset", "quantity", "money", "price")
 _PLENTY: Final = 10**16
 
@@ -177,7 +177,7 @@ def _trade(table: Table, number: int, line: Line) -> Trade:
 
 
 def _judged(name: str, trades: Iterable[Trade]) -> Iterator[Trade]:
-    """The trades of a function, numbered. InvalidInput for the first that cannot be made, and where there is none."""
+    """Return a function's trades, numbered. Raises InvalidInput for the first invalid trade, or if there is none."""
     number = -1
     for number, trade in enumerate(trades):
         if fault := _fault_of(trade):

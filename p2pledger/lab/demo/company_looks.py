@@ -1,4 +1,4 @@
-"""A scenario's looks at a company: its cap table and the views that declare ``facts``, as texts by name."""
+"""The queries that a scenario can make about a company: its cap table and the views that declare ``facts``."""
 
 from __future__ import annotations
 

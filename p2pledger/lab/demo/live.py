@@ -11,7 +11,7 @@ from typing import Protocol, TextIO
 __all__ = ["EXPLORER", "LiveView", "NodeView", "PlainView", "Snapshot", "View", "view_for"]
 
 EXPLORER = "explorer: "
-"""The line that begins so stays in sight."""
+"""The prefix of the line that stays visible."""
 
 
 @dataclass(frozen=True, slots=True)

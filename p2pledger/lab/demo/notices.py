@@ -1,4 +1,4 @@
-"""What clients are told about their trades before and after these are final, and whether it fits together.
+"""Records the status updates that clients get for their trades, and checks their consistency.
 
 Until a trade is final its client may hear *pending* and *reverted* any number of times. Then it hears *settled*, from
 each session that sent the trade exactly once, always with the same outcome, and after that nothing more.
@@ -18,7 +18,7 @@ _FINDINGS: Final = 10
 
 
 class Notices:
-    """All that was told to all sessions. ``findings`` says what must not have happened, the first ten times."""
+    """The status updates of all sessions. ``findings`` has the first ten violations."""
 
     def __init__(self) -> None:
         self.reverted: set[bytes] = set()
@@ -36,14 +36,14 @@ class Notices:
             self.progress(session, news.status, outcome.id)
 
     def progress(self, session: int, status: ProgressStatus, identifier: bytes) -> None:
-        """A session was told something that is not the last word."""
+        """Record a provisional status."""
         if (session, identifier) in self._by_session:
             self._found(f"{identifier.hex()} was told {status.name.lower()} after it was settled")
         elif status is ProgressStatus.REVERTED:
             self.reverted.add(identifier)
 
     def settled(self, session: int, identifier: bytes, height: int, code: int) -> None:
-        """A session was told the last word."""
+        """Record a final status."""
         if (session, identifier) in self._by_session:
             self._found(f"{identifier.hex()} was settled twice in one session")
         self._by_session.add((session, identifier))

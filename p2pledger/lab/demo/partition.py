@@ -21,7 +21,7 @@ __all__ = ["Half", "Partition", "cut_and_heal"]
 _MEET_WITHIN_S = 30.0
 _ASK_AGAIN_S = 0.1
 _LAST_WORDS_S = 1.0
-"""Time after which all has arrived that was on its way across a cut."""
+"""The time after which all messages that were in flight across a cut have arrived."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,9 +48,9 @@ class Partition:
     met_after_s: float
     """From the end of the cut to one head everywhere, or to the end of patience."""
     depth: int
-    """Blocks that the half that lost has left; 0 if none did."""
+    """The number of blocks that the losing half abandoned; 0 if none."""
     reason: str
-    """Why, as a node of that half says."""
+    """The reason for the reorganisation, as a node of the losing half reports it."""
 
 
 async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partition:

@@ -55,7 +55,7 @@ _PATIENCE_S: Final = 30.0
 _AGREE_WITHIN_S: Final = 30.0
 """Longest wait until all nodes agree at the end."""
 _LOOK_AGAIN_S: Final = 0.05
-"""Pause between two looks."""
+"""The pause between two polls."""
 _ADVANCED: Final = "advanced"
 
 
@@ -74,7 +74,7 @@ class StepReport:
     sentence: str
     took_ms: float
     height: int = 0
-    """Of the last transaction or clock change up to this step."""
+    """The height of the last transaction or clock change up to this step."""
 
     @property
     def line(self) -> str:
@@ -104,7 +104,7 @@ class PlayReport:
         return sum(step.ok and step.code != 0 for step in self.steps)
 
     def values(self) -> dict[str, Any]:
-        """The last line for programs."""
+        """Return the report as JSON values, for the last line of output."""
         return {
             "schema": "p2pledger.scenario/1",
             "scenario": self.scenario,
@@ -197,7 +197,7 @@ class _Player:
     view: View
     clock: Clock = field(default_factory=lambda: Clock(time.time_ns() // 1_000_000))
     height: int = 0
-    """Of the last step: nothing is looked at in an older state."""
+    """The height of the last step. No query reads an older state."""
     advanced_height: int = 0
     """After the last clock change. Unlike a transaction's, its state may stay uncertified while the ledger is idle."""
     ahead_ms: int = 0
@@ -207,7 +207,7 @@ class _Player:
     """Accounts that steps have opened, by the name under which they were saved."""
     decimals: dict[bytes, int] = field(default_factory=dict)
     digests: dict[bytes, bytes] = field(default_factory=dict)
-    """Of the legs of the instructions that were made, as far as they are there."""
+    """The digest of each created instruction's legs so far."""
     measured_ms: dict[str, float] = field(default_factory=dict)
     clients: dict[str, Client] = field(default_factory=dict)
 
@@ -314,11 +314,11 @@ class _Player:
         return Names({**members, **self.accounts}, decimals, lambda told: self.view.say(f"              {told}"))
 
     def _salt(self, what: str) -> bytes:
-        """The same scenario on the same genesis makes the same objects."""
+        """Return a deterministic salt, so that one scenario on one genesis creates the same objects."""
         return hashlib.sha256(f"{self.scenario.name} {what}".encode()).digest()[:16]
 
     def _keypair(self, name: str) -> Keypair:
-        """A member's, or the DEV KEY of somebody whose account a step has opened."""
+        """Return a member's key, or the DEV KEY of an account that a step has opened."""
         if name in self.accounts and name not in self.cluster.consortium.member_keys:
             return development_keypair(self.scenario.seed, "member", name)
         return self.cluster.consortium.keypair(name)
@@ -383,7 +383,7 @@ class _Player:
     # --- looks --------------------------------------------------------------------------------------------------------
 
     async def _look(self, look: Look) -> tuple[str, str, int, bool, str, str]:
-        """Looks until what is expected is seen, or the time for it is over."""
+        """Poll a query until it returns the expected values, or its time is over."""
         of = {name: self._text(text) for name, text in look.of.items()}
         wanted = {name: self._text(text) for name, text in look.expect.items()}
         until = trio.current_time() + look.within_s
@@ -403,7 +403,7 @@ class _Player:
         return _told(wanted), _told(wanted if ok else shown), 0, ok, "", ""
 
     async def _seen(self, what: str, of: Mapping[str, str]) -> dict[str, str]:
-        """What a node shows, in texts by name. A refusal is shown as ``refused`` with its code."""
+        """Return a node's answer as texts by name. A refusal appears as ``refused`` with its code."""
         client = await self._client(of.get("reader", ""))
         while True:  # the node may be some milliseconds behind the one that told the last outcome
             if (await client.status()).final_height >= self.height:
@@ -546,7 +546,7 @@ def _identifier(text: str) -> bytes:
 
 
 def _expected_of(does: Act | Look | Advance) -> str:
-    """What a step should come to, in words."""
+    """Return a step's expected outcome, in words."""
     match does:
         case Act():
             return f"{does.expect}: {does.rule}" if does.rule else does.expect

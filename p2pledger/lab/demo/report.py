@@ -76,9 +76,9 @@ class Report:
     blocks_by_proposer: Mapping[str, int] = field(default_factory=dict)
     """Final blocks of the window by the node that wrote them."""
     reorganisations: int = 0
-    """Of the node that had most of them, as far as it remembers."""
+    """The number of reorganisations at the node that remembers the most."""
     deepest: int = 0
-    """Blocks that were left in the deepest one."""
+    """The number of blocks abandoned in the deepest reorganisation."""
     reverted: int = 0
     """Trades that were pending in a block that was left, at the node that their client asked."""
     applied_again: int = 0

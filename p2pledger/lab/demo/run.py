@@ -68,7 +68,7 @@ _LEAST_AWAY_S: Final = 2.0
 _LEAST_CUT_S: Final = 4.0
 """Shortest partition."""
 _REFRESH_S: Final = 0.25
-"""Time between two pictures of how things stand."""
+"""The time between two updates of the display."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +203,7 @@ class _Run:
         self._decimals = {asset: decimals for asset, decimals, _ in source.world.moneys}
         self.height = 0
         self.not_counted: dict[str, NodeStats] = {}
-        """What was used before the window, less what a process had used in all that was killed in it."""
+        """Each node's usage before the window, minus the total usage of its processes that were killed during it."""
         self.victim = ""
         self.killed = False
         self.restarted = trio.Event()
@@ -220,7 +220,7 @@ class _Run:
         self.load.on_final = self._on_final
 
     def _finality_s(self) -> float:
-        """What finality may take beyond what a busy machine costs anyway: blocks come late, and a cut holds all up."""
+        """Return the extra time to allow for finality, because of slow blocks or a partition."""
         genesis, settings = self.cluster.genesis, self.settings
         blocks = {"pow": genesis.parameters.finality_depth, "pos": genesis.parameters.finality_depth}
         waiting_s = 3 * blocks.get(self.engine, 10) * block_ms(self.engine, genesis.parameters) / 1_000

@@ -47,8 +47,8 @@ Texts may hold expressions in braces:
     {noon}              the utc_offset of a place where it was noon when the run began, such as +05:30: its calendars
                         have the same hours in every run, whatever the clock of the machine says
     {sha256 some text}  the hash of a text, for documents; {hex some text} the text itself as bytes
-    {key alice}         the public key of somebody, for the policy of an account that is opened for him: the step that
-                        opens it saves it as "alice", and from then on he signs by that name
+    {key alice}         the public key of somebody, for the policy of an account that is opened for it: the step that
+                        opens it saves it as "alice", and from then on it signs by that name
 
 Everything is validated before anything runs: unknown keys, operations, fields, views, roles and reasons are refused
 with the nearest name that is known.
@@ -140,7 +140,7 @@ class Act:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """A question to a node, and what its answer has to say: names and texts."""
+    """A query to a node, and the expected texts of its answer by name."""
 
     what: str
     of: Mapping[str, str]
@@ -441,7 +441,7 @@ class _Reader:
         return Look(what, {name: str(value) for name, value in of.items()}, expect, within_s)
 
     def known_names(self, value: Any) -> None:
-        """What stands in braces must have been saved by a step before."""
+        """Check that each name in braces was saved by an earlier step."""
         if isinstance(value, str):
             try:
                 names = names_in(value)

@@ -1,4 +1,4 @@
-"""What is thrown at a network: trades, when they fall due, and the open-loop generator that follows each to its end."""
+"""Load generation: trades, their arrival times, and the open-loop generator that tracks each to its outcome."""
 
 from typing import TYPE_CHECKING
 

@@ -42,7 +42,7 @@ _FORMS = {
 
 @dataclass(frozen=True, slots=True)
 class Arrivals:
-    """A way to arrive. ``first`` and ``second`` are rates per second, or for a burst its rate and its size."""
+    """An arrival pattern. ``first`` and ``second`` are rates per second, or a burst's rate and size."""
 
     kind: str
     first: float = 0.0

@@ -1,4 +1,4 @@
-"""What became of the chain: where all nodes agree, who wrote its blocks, and how often nodes left one for another.
+"""Queries about the chain after a run: where all nodes agree, who produced its blocks, and its reorganisations.
 
 Simplex and poa rest when nothing is left to do: all nodes come to stand at one height. Under the other engines the
 chain grows on, so no two nodes can be asked at the same height. There all are asked for the final block of the lowest
@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 __all__ = ["RESTING", "UNREACHABLE", "Standing", "forks_of", "proposers", "wait_agreement"]
 
 UNREACHABLE: Final = (P2PLedgerError, OSError, trio.BrokenResourceError, trio.ClosedResourceError)
-"""Errors that a node comes to that is down, or goes down meanwhile."""
+"""The errors of a request to a node that is down, or goes down meanwhile."""
 RESTING: Final = ("simplex", "poa")
 """Engines under which the chain stands still when nothing is left to do."""
 _ASK_AGAIN_S: Final = 0.2
@@ -38,7 +38,7 @@ class Standing:
 
 
 async def wait_agreement(cluster: Cluster, within_s: float, least_height: int = 0) -> dict[str, Standing]:
-    """Where each node stands, once all stand alike, beyond ``least_height``, and have nothing left to order.
+    """Wait until all nodes are idle at the same block beyond ``least_height``, and return each node's position.
 
     After ``within_s`` whatever is known then; a node that cannot be reached is missing.
     """

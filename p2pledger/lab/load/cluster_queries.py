@@ -20,7 +20,7 @@ LOOKUPS_AT_ONCE: Final = 1_000
 
 
 async def open_world(cluster: Cluster, world: World, *, timeout_s: float) -> None:
-    """Defines the assets of a world, and gives every broker what he is to have at the beginning.
+    """Define a world's assets, and give every broker its opening holdings.
 
     Where both depositories keep a bond, they link their registers both ways, for all units that there are.
     """
@@ -78,7 +78,7 @@ async def final_row(client: Client, table: int, key: bytes) -> bytes | None:
 
 
 async def holdings_of(client: Client, members: Iterable[str], assets: Sequence[str]) -> dict[tuple[str, str], int]:
-    """All holdings at a node, by asset and member; who is no member is named by his account."""
+    """Return all holdings at a node, by asset and member name. Non-members are named by their accounts."""
     holdings: dict[tuple[str, str], int] = {}
     names = {account_named(name): name for name in members}
     for asset in assets:

@@ -46,7 +46,7 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["Load", "LoadResult", "Outcome", "Outcomes", "Session", "State", "percentile"]
 
 _SLOT_S: Final = 0.005
-"""Time within which trades fall due that travel in one message; nothing is sent before it is due."""
+"""Trades that fall due within this time share one message. None is sent before it is due."""
 _MOST_AT_ONCE: Final = 500
 """Most orders in one message."""
 _SIGNED_AHEAD: Final = 100_000
@@ -61,7 +61,7 @@ _LEAD_S: Final = 0.1
 """Time for which the opening of the window is announced."""
 _MIN_PAUSE_MS: Final = 5
 _USEFUL_SHARE: Final = 2 / 3
-"""Of its client's patience, after which an order in a backlog would probably be final too late."""
+"""The share of a client's timeout after which a backlogged order would probably be final too late."""
 
 
 class State(IntEnum):
@@ -93,7 +93,7 @@ class Outcome:
 class Outcomes(Sequence[Outcome]):
     """What became of many transactions of one height, in columns: ids of 32 bytes, codes of 4, as a node tells them.
 
-    Whoever reads it as a sequence has each made when it is looked at.
+    As a sequence, it creates each ``Outcome`` on access.
     """
 
     __slots__ = ("codes", "height", "ids")
@@ -146,7 +146,7 @@ class LoadResult:
     last_final_s: float
     """From the opening of the window to the last outcome."""
     lags_s: list[float]
-    """By how much this generator itself was late, for each message, by the first trade in it."""
+    """For each message, how late the generator sent its first trade."""
 
     @property
     def send_lag_s(self) -> float:
@@ -406,7 +406,7 @@ class Generator:
         self._seen((outcome.id,), (outcome.code,), outcome.height)
 
     def _seen_all(self, outcomes: Outcomes) -> None:
-        """The same for many at once."""
+        """Like ``seen_final``, for many trades at once."""
         ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 

@@ -23,7 +23,7 @@ SleepUntil = Callable[[float], Awaitable[object]]
 
 _CLOCK_MONOTONIC: Final = 1
 _LEAST_S: Final = 0.000_001
-"""Shortest time that a timer is set to: one that is set to nothing is stopped."""
+"""The shortest time to which the timer is set. Zero would disarm it."""
 
 
 class _TimerSpec(ctypes.Structure):
@@ -39,7 +39,7 @@ class _TimerSpec(ctypes.Structure):
 
 @asynccontextmanager
 async def alarm() -> AsyncIterator[SleepUntil]:
-    """A way to sleep, for one task at a time."""
+    """Provide a precise sleep function, for one task at a time."""
     if sys.platform != "linux":
         yield trio.sleep_until
         return

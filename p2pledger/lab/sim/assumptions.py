@@ -1,5 +1,4 @@
-"""What each engine assumes of its world: one table, which scenarios obey and docs/operating/consensus-engines.md
-quotes.
+"""The assumptions of each engine, in one table that scenarios obey and docs/operating/consensus-engines.md quotes.
 
 A promise holds as long as its assumptions do. So a campaign draws worlds inside this table, and in them nothing may go
 wrong; ``beyond`` draws worlds outside, and in them the engine may fail, but not silently: two ledgers must end with the
@@ -34,7 +33,7 @@ class Assumption:
     clocks: tuple[int, int] | None
     """How far honest clocks may differ, as a share of an interval; None: by any amount within ``max_drift_ms``."""
     rests: bool
-    """Whether a network without work says nothing."""
+    """Whether an idle network sends no messages."""
     is_final_at_once: bool
     """Whether a block is final some messages after it was made, and not only ``depth`` blocks later."""
 

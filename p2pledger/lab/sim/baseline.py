@@ -3,7 +3,7 @@
 *Before.* Each depository keeps a register of its own, and neither can see or write the other's. A bond that is sold in
 the other market must change its custody first:
 
-    T, trade        seller and buyer agree; the seller asks his depository to move the units
+    T, trade        seller and buyer agree; the seller asks its depository to move the units
     T, 15:00        cut-off: what is asked for later (or on a day without business) is taken up on the next business day
     T, 17:00        the depository books all of the day's transfers out, and sends the other one a file
     T + 1, 09:00    the other depository books them in; the sale settles there at that moment, securities against money
@@ -71,7 +71,7 @@ __all__ = [
 BONDS: Final = ("CND100000017", "CND100000025", "CND100000033")
 REGISTERS: Final = ("CCDC", "CSDC")
 _ISSUER: Final = REGISTERS[0]
-"""Of the bonds in both registers: units cross between assets of one issuer alone."""
+"""The issuer of the bonds in both registers. Units can cross only between assets of one issuer."""
 VALIDATORS: Final = ("CCDC", "CSDC", "VENUE-A", "VENUE-B")
 BROKERS: Final = tuple(f"broker-{number}" for number in range(1, 9))
 CASH: Final = "CNY@ICBC"
@@ -86,7 +86,7 @@ MODELLED: Final = (
     "Ledger: one-way delays of 20 to 30 ms between all, disk syncs of 0.4 to 1.2 ms; it ends at the client's notice.",
     "Simulated time on both sides: nothing here was measured on machines.",
 )
-"""What both times rest on, in sentences for people."""
+"""The modelling assumptions behind both settlement times, as sentences."""
 
 _UTC_OFFSET: Final = timedelta(hours=8)
 _FIRST_DAY: Final = date(2026, 3, 2)
@@ -441,7 +441,7 @@ class _LedgerRun:
                 self._open_stage(1)
 
     def outcome(self) -> Ledger:
-        """What became of it, read from the nodes and checked."""
+        """Return the run's result, read from the nodes and checked."""
         peers = [machine.peer for machine in self.machines if machine.peer is not None]
         findings = [f"{kind} at {where}: {what}" for kind, where, what in self.world.evidence.breaches]
         if len(peers) < len(self.machines):

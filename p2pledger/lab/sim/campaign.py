@@ -1,4 +1,4 @@
-"""A campaign: many seeds, lived through by several processes.
+"""Runs a campaign of many seeds in several processes.
 
 The processes share nothing. Each is given one seed at a time and answers with what came of it; one that dies in the
 middle (killed, out of memory) is reported with its seed, and another takes its place. Whoever interrupts a campaign
@@ -33,7 +33,7 @@ _Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Orders:
-    """What kind of worlds to live through; the seed is all that differs."""
+    """The settings that all simulations of a campaign share. Only the seed differs."""
 
     engine: str = "simplex"
     seconds: int | None = None
@@ -59,7 +59,7 @@ class Progress:
 
     @property
     def remaining_s(self) -> float:
-        """At the pace so far; 0 while there is none."""
+        """The estimated remaining time at the pace so far; 0 before the first result."""
         return (self.total - self.done) / self.seeds_per_s if self.done else 0.0
 
 
@@ -98,7 +98,7 @@ def campaign(
     moved: Callable[[Progress], None] = lambda progress: None,
     live: Callable[[int, Orders], _Answer] | None = None,
 ) -> Report:
-    """Live through all seeds. ``jobs`` 0: one process for each core.
+    """Simulate all seeds. ``jobs`` 0 means one process for each core.
 
     ``failed`` is called for each violation as it is found, ``moved`` now and then. ``live`` is what a process does with
     a seed (for tests; a function of a module).
@@ -185,7 +185,7 @@ def _live(seed: int, orders: Orders) -> _Answer:
 
 
 def _work(line: Connection, orders: Orders, live: Callable[[int, Orders], Any]) -> None:
-    """One process: a seed comes in, what came of it goes out, until the line is closed."""
+    """Run one worker process: receive seeds and send back their results until the pipe closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     # A world is many small objects that live as long as it does: looking for garbage among them is a waste of time.
     gc.disable()

@@ -1,4 +1,4 @@
-"""Clients: they hand in orders, wait to hear that they are final, and do not trust any one node.
+"""Simulated clients, which submit orders, wait for their finality, and rely on no single node.
 
 A client holds a session with one node. When the session ends, or an order waits for longer than its patience, it goes
 to the next node and hands in again, with the very same bytes, whatever has not come to an end; the ledger makes sure

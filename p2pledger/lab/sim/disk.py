@@ -1,4 +1,4 @@
-"""A disk that keeps the promises of the store, and none beyond them.
+"""A simulated disk that gives exactly the store's durability guarantees.
 
 Records are written in groups. A group becomes durable when its sync is over, not before, and reads see durable records
 only. Like the store's, a group is two transactions, the chain first, then the votes, each written as pages and synced
@@ -42,7 +42,7 @@ _FINALISE = 3
 
 
 def _fate_of(pages: int, chance: random.Random) -> str:
-    """What a crash leaves of a transaction of so many pages: ``whole``, or how it was broken and what there was."""
+    """Return what a crash leaves of a transaction of this many pages: ``whole``, or the kind of damage."""
     kind = chance.choice(("whole", "lost", "torn", "reordered"))
     if kind == "torn":
         return f"torn in page {1 + chance.randrange(pages)} of {pages}"
@@ -150,7 +150,7 @@ class Disk:
         return len(group)
 
     def crash(self, chance: random.Random) -> str:
-        """Lose what was not durable; what became of the group whose sync was running, in a word."""
+        """Discard all records that are not durable, and return one word for the fate of the group being synced."""
         group, self._syncing, self._waiting = self._syncing, [], []
         if self._forgets_votes:
             self._votes.clear()
@@ -169,7 +169,7 @@ class Disk:
         return "whole"
 
     def wipe(self) -> None:
-        """Everything is gone, and the operator says so: the node may not vote with this key again."""
+        """Erase the disk, as declared by the operator. The node may not vote with this key again."""
         self._clear_chain()
         self._votes.clear()
         self._may_vote = False

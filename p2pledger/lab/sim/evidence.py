@@ -1,4 +1,4 @@
-"""What the world saw, as plain numbers and bytes: all that the checkers are given.
+"""The observations of a run, as plain numbers and bytes. They are the checkers' only input.
 
 Nothing here interprets anything. Blocks, batches, votes and state rows are the bytes that honest nodes wrote or sent;
 the checkers read them with their own eyes (``p2pledger.lab.sim.checkers``).
@@ -24,7 +24,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A promise that was broken in the world of one seed: which checker says so, and what it saw."""
+    """A property that was violated under one seed: the checker that found it, and its observation."""
 
     seed: int
     checker: str
@@ -90,7 +90,7 @@ class ProgressNotice:
 
 @dataclass(frozen=True, slots=True)
 class QueuePeak:
-    """The most bytes that a bounded place held, and its bound."""
+    """The peak size of a bounded queue in bytes, and its limit."""
 
     place: str
     bytes: int

@@ -17,7 +17,7 @@ __all__ = ["let_in"]
 
 
 def let_in(genesis_hash: bytes, keys: Mapping[str, Keypair], impostor: str) -> list[tuple[str, str]]:
-    """(who was fooled, whom it took the impostor for), for every pair of others; empty where all is well."""
+    """Return (deceived node, impersonated node) for each successful replay; empty if all were refused."""
     fooled: list[tuple[str, str]] = []
     for victim in keys:
         kept = _end(genesis_hash, keys, victim, impostor).hello()

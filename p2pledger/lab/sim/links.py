@@ -1,4 +1,4 @@
-"""What lies between two places: delay, bandwidth, loss, partitions. Frames of a session stay in order, as with TCP.
+"""Simulated links: delay, bandwidth, loss and partitions. The frames of a session stay in order, as with TCP.
 
 * *Delay* is drawn for each frame from the distribution of its pair, and added after the time that its bytes take.
 * *Bandwidth* belongs to each pair; a place may also be slow as a whole.
@@ -92,7 +92,7 @@ class Weather:
     reset_per_million: int = 0
     duplicates_per_million: int = 0
     stretch: int = 1
-    """All delays are so many times what they are drawn as."""
+    """The factor by which all drawn delays are multiplied."""
     bytes_per_ms: int = 100_000
     rates: dict[tuple[str, str], int] = field(default_factory=dict)
     slow: dict[str, int] = field(default_factory=dict)
@@ -101,7 +101,7 @@ class Weather:
     """The nodes that no partition cuts off. A Byzantine node is most dangerous if it reaches both sides."""
     topology: Topology = field(default_factory=Topology)
     places: Mapping[str, str] = field(default_factory=dict)
-    """name here -> name in the manifest, of those for whom it speaks"""
+    """Simulated name -> name in the manifest, for the nodes that the manifest covers."""
     _uplinks: dict[str, Uplink] = field(default_factory=dict)
 
     def lane(self, source: str, target: str) -> Lane:
@@ -180,7 +180,7 @@ class Lane:
     """One direction of a session: the sender's queue, and the order of arrival."""
 
     link: Link | None = None
-    """What lies between two nodes of a manifest."""
+    """The modelled link, if both nodes are in a manifest."""
     free_us: int = 0
     arrival_us: int = 0
     queued_bytes: int = 0

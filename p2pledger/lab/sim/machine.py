@@ -108,7 +108,7 @@ Builder = Callable[[str, Keypair, Archive, Recovery | None], PeerLike]
 
 
 class Place(Protocol):
-    """Somebody with sessions: a machine or a client."""
+    """An endpoint of sessions: a machine or a client."""
 
     name: str
 
@@ -133,7 +133,7 @@ class Connection:
 
 
 class Surroundings(Protocol):
-    """The world, as a machine uses it."""
+    """The part of the ``World`` that a machine uses."""
 
     seed: int
     genesis: Genesis
@@ -175,13 +175,13 @@ class Machine:
     sync_us: int = 800
     """Mean time of a sync."""
     turn_us: int = 0
-    """How long, at most, events gather until it takes them in one turn, as a busy server does; 0: not at all."""
+    """The longest time for which events gather before one turn handles them, as on a busy server; 0 disables turns."""
 
     peer: PeerLike | None = None
     incarnation: int = 0
     connections: dict[int, Connection] = field(default_factory=dict)
     moments: list[Moment] = field(default_factory=list)
-    """What its peer has marked, if that traces. Not a part of the world's own trace: looking changes nothing."""
+    """The trace marks of its peer, if that traces. They are not in the run's trace, so tracing changes nothing."""
     has_halted: bool = False
     dies_writing: bool = False
     """Whether the process dies in the middle of its next sync or, if it works in turns, just before it."""
@@ -284,7 +284,7 @@ class Machine:
         self.has_halted = True
 
     def finish_writing(self) -> None:
-        """At the end of a run: what it asked its disk to keep is kept, and what is final there is noted."""
+        """At the end of a run, complete all pending writes and record the final blocks on the disk."""
         for _ in range(2):
             if self.is_up:
                 if not self.disk.is_syncing:
@@ -304,7 +304,7 @@ class Machine:
             self.crash()
 
     def spare(self) -> None:
-        """It was to die in a write, and the fault is over before it did: it lives."""
+        """Cancel a crash that was planned for the next write, because the fault has ended."""
         self.dies_writing = self._is_doomed = False
 
     def _vanish(self) -> None:
@@ -651,7 +651,9 @@ class Machine:
                 )
 
     def _note_finals(self) -> None:
-        """What became final on the disk. Before that nobody has been told, and a crash may still undo it."""
+        """Record the blocks that became final on the disk. Until then no client was told, and a crash could undo
+        them.
+        """
         evidence, disk = self.world.evidence, self.disk
         self._noted_height = min(self._noted_height, disk.final_height)
         while self.is_honest and self._noted_height < disk.final_height:
@@ -694,4 +696,4 @@ def digest_of(header: bytes) -> bytes:
 
 
 def void(_: object) -> None:
-    """For an action whose value nobody wants."""
+    """Discard a call's result, so that it can serve as a scheduled action."""

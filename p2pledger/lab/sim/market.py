@@ -1,4 +1,4 @@
-"""The market of a world: who is there, and the seeded orders that clients hand in.
+"""The simulated market: its members, and the seeded orders that clients submit.
 
 A depository keeps bonds, a bank keeps money, brokers trade. The first orders define both assets and issue them to the
 brokers; each stage waits until the one before is final. Then come transfers, trades, locks, redemptions and new
@@ -240,7 +240,7 @@ class Market:
         return self._garbage(one, target)
 
     def offer(self, world_ms: int, chance: random.Random) -> Order:
-        """A standing offer that expires soon after this time of the world; now and then, before it gets anywhere."""
+        """Return a standing offer that expires soon after this simulated time, sometimes before it is executed."""
         broker, salt = chance.choice(self.brokers), chance.randbytes(16)
         expires_ms = _TIME_MS + world_ms + chance.choice((-50, 100, 700, 2_000, 2_000, 5_000))
         gives, takes = (BOND, CASH) if chance.randrange(2) else (CASH, BOND)

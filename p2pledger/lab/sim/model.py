@@ -90,7 +90,7 @@ _VOTES: Final = _ANY_NOTARISE | _NULLIFY | _ANY_FINALISE
 
 
 class Rule(StrEnum):
-    """What honest validators obey; see the table above."""
+    """The voting rules of honest validators; see the module's table."""
 
     ONE_BLOCK = "one-block"
     PARENT = "parent"
@@ -181,7 +181,7 @@ class Model:
         return least[self.missing]
 
     def merged(self, state: int) -> int:
-        """The one state that stands for all that differ from this one by names only."""
+        """Return the canonical state among those that differ from this one only by renaming."""
         words, parents = self.words(state), state >> self._parents_at
         least = self.pack(sorted(words), parents)
         twins = [view for view in self._twin_views if self.parent_of(parents, 2 * view) is not None]
@@ -196,7 +196,7 @@ class Model:
         return least
 
     def _exchange(self, words: list[int], parents: int, view: int) -> tuple[list[int], int]:
-        """The blocks A and B of a view change names."""
+        """Swap the names of a view's blocks A and B."""
         at = self._at(view)
         first, second = 1 << at | 8 << at, 2 << at | 16 << at
         words = [word & ~(first | second) | (word & first) << 1 | (word & second) >> 1 for word in words]

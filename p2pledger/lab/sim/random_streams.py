@@ -18,7 +18,7 @@ def _material(seed: int, labels: tuple[str, ...]) -> bytes:
 
 
 def stream(seed: int, *labels: str) -> random.Random:
-    """The stream of chance that belongs to ``labels``."""
+    """Return the random generator for ``labels``."""
     return random.Random(int.from_bytes(_material(seed, ("chance", *labels)), "big"))
 
 

@@ -75,7 +75,7 @@ class Outcome:
 
 
 class Run:
-    """A world under a scenario. ``live`` lets it happen; ``evidence`` is then complete for the checkers."""
+    """One simulation of a scenario. ``live`` runs it, and completes ``evidence`` for the checkers."""
 
     def __init__(
         self,
@@ -144,7 +144,7 @@ class Run:
         self._late = {name for fault in scenario.faults if fault.kind == "late" for name in fault.places}
         gone = {name for fault in scenario.faults if fault.kind in ("leave", "lying disk") for name in fault.places}
         self.honest = [machine for machine in self.machines if machine.is_honest and machine.name not in gone]
-        """Those who are honest and still there at the end."""
+        """The honest machines that are still present at the end."""
         self.evidence.has_villains = bool(self._behaviours)
         self.evidence.honest = {item.keypair.public_key: item.name for item in self.machines if item.is_honest}
         self.clients: list[Client] = []
@@ -159,7 +159,7 @@ class Run:
                 client.patience_us = 2_000 * scenario.interval_ms * scenario.depth
             self.clients.append(client)
         self.villains: dict[str, PeerLike] = {}
-        """by name, as they live now"""
+        """The running Byzantine peers, by name."""
         self._opening = self.market.openings()
         self._to_open: Counter[int] = Counter(order.stage for order in self._opening)
         self._last_order_us = 0
@@ -317,7 +317,7 @@ class Run:
                     raise AssertionError(f"no fault is called {fault.kind!r}")
 
         def flap() -> None:
-            """Cut, whole, cut, until it is over."""
+            """Alternate between partition and healing until the fault ends."""
             if world.now_us >= fault.end_us:
                 return
             if number in weather.cuts:
@@ -356,7 +356,7 @@ class Run:
     # The run
 
     def live(self) -> Evidence:
-        """Let everything happen, and complete the evidence."""
+        """Run the simulation to its end, and complete the evidence."""
         with nullcontext() if self._storage is None else self._storage.mounted():
             return self._live()
 
@@ -432,7 +432,7 @@ class Run:
         evidence.idle_frames, evidence.idle_timers = world.frames - frames, world.timers - timers
 
     def _advance_to(self, time_us: int) -> bool:
-        """Live up to a time, looking at the bounds on the way. False if events do not end."""
+        """Simulate up to a time, checking the queue bounds on the way. Return False if the events never end."""
         while self.world.now_us < time_us:
             if time_us - self.world.now_us > 100 * _SLICE_US:
                 return self.world.run_until(time_us, most_events=_MOST_EVENTS)
@@ -461,7 +461,9 @@ class Run:
         return any(isinstance(machine.peer, Peer) and machine.peer.node.is_in_doubt for machine in self.honest)
 
     def _rests(self, machine: Machine) -> bool:
-        """The newest final block is empty, so that nothing waits to be certified, and no work is due some day."""
+        """Return whether the newest final block is empty, so that no roots await certification, and no task is
+        scheduled.
+        """
         block = machine.disk.final_block(machine.disk.final_height)
         if self.evidence.is_modelled and machine.peer is not None and machine.peer.final_version.count(Table.DUE):
             return False
@@ -493,7 +495,7 @@ def _places(scenario: Scenario, topology: Topology) -> dict[str, str]:
 
 
 def _check_delays(scenario: Scenario, weather: Weather) -> None:
-    """Outside of its assumptions an engine promises nothing, and what it does there would be called a violation."""
+    """Refuse delays outside the engine's assumptions, where its behaviour would wrongly count as a violation."""
     longest_ms = scenario.assumption.longest_delay_ms(scenario.interval_ms)
     places = sorted(weather.places)
     for source in places if longest_ms is not None else ():

@@ -111,11 +111,11 @@ class Scenario:
     engine: str = "simplex"
     profile: str = "consortium"
     distribution: str = "uniform"
-    """Of the delays of all links, or ``mixed``: each link has its own."""
+    """The delay distribution of all links, or ``mixed`` for a different one on each link."""
     bytes_per_ms: tuple[int, ...] = (100_000,)
     """The bandwidth of each link is one of these."""
     drift_ppm: tuple[int, ...] = ()
-    """How much faster than the world's each clock runs; none: not at all."""
+    """How much faster than simulated time each clock runs; empty means no drift."""
     interval_ms: int = _INTERVAL_MS
     """How often a block of a chain engine should come."""
     turn_us: int = 0
@@ -127,7 +127,7 @@ class Scenario:
     bound_s: int = 60
     """How long after the last fault and the last order everything may take to come to an end."""
     beyond: bool = False
-    """The adversary is greater than the assumption allows: two ledgers are possible, silence about them is not."""
+    """Whether the adversary exceeds the engine's assumption. A fork is then allowed, but must be reported."""
     quorum: int | None = None
     """A planted fault: what the engine takes for a quorum."""
     planted: Faults = NO_FAULTS
@@ -169,7 +169,7 @@ class Scenario:
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Of all nodes, with the twins of those that have one."""
+        """The names of all nodes, including twins."""
         twins = tuple(twin_of(name) for name, kind in self.villains if kind == TWINS)
         return (*(f"node-{index}" for index in range(self.validators)), *twins)
 
@@ -281,7 +281,7 @@ def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
 
 
 def _bound_s(engine: str, *, beyond: bool, is_planted: bool) -> int:
-    """Worlds that are meant to break are not waited for."""
+    """Return the time limit for recovery. It is short for runs beyond the engine's assumptions."""
     if beyond:
         return 15
     return 60 if engine == "simplex" or is_planted else 240
@@ -300,7 +300,7 @@ def _skew(assumption: Assumption, chance: random.Random) -> int:
 def _byzantine_nodes(
     names: list[str], assumption: Assumption, plant: Plant | None, chance: random.Random, *, beyond: bool
 ) -> tuple[tuple[tuple[str, str], ...], int]:
-    """Who is one, and of which kind; and how many validators more could be faulty."""
+    """Return the Byzantine nodes with their kinds, and how many more validators may be faulty."""
     faulty = assumption.adversaries(len(names))
     if beyond and assumption.partition_depths is not None:
         # Here it is the partition that is too long.
@@ -319,7 +319,7 @@ def _byzantine_nodes(
 
 
 def _faults(scenario: Scenario, spare: int, chance: random.Random) -> list[Fault]:
-    """Up to five faults, anything at any time, as far as the assumptions go."""
+    """Draw up to five faults of any kind and time, within the engine's assumptions."""
     assumption, duration_us, healed_us = scenario.assumption, scenario.duration_us, scenario.healed_us
     longest_ms = assumption.longest_partition_ms(scenario.interval_ms, scenario.depth)
     names = list(scenario.names)
@@ -393,7 +393,7 @@ def _storage_faults(scenario: Scenario, others: list[Fault], *, is_planted: bool
 
 
 def _occasions(scenario: Scenario, occasion: str, chance: random.Random) -> list[Fault]:
-    """What makes sure that a planted fault, or an adversary that is too great, gets its chance."""
+    """Return the faults that trigger an injected bug, or let an oversized adversary attack."""
     healed_us = scenario.healed_us
     if occasion == "split":
         bad = {name for name, _ in scenario.villains}

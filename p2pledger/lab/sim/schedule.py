@@ -23,7 +23,7 @@ class Schedule:
         self.at(self.now_us + delay_us, action)
 
     def run_until(self, time_us: int, *, most_events: int | None = None) -> bool:
-        """Let everything happen up to a time. False if that took more than ``most_events``."""
+        """Run all actions up to a time. Return False if that takes more than ``most_events``."""
         heap, count = self._heap, 0
         while heap and heap[0][0] <= time_us:
             if most_events is not None and count >= most_events:

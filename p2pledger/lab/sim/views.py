@@ -82,7 +82,7 @@ class Views:
 
 
 class _Seat:
-    """One engine and the least that a node must remember."""
+    """One engine, with the minimum of a node's state."""
 
     __slots__ = ("cpu_ns", "engine", "final_height", "keypair", "timer_ms")
 

@@ -68,7 +68,7 @@ class Volume:
         """No file can grow."""
         self.refusals = 0
         self.lies = False
-        """Syncs succeed and make nothing certain."""
+        """Whether syncs succeed without making anything durable."""
 
     def close(self) -> None:
         for file in self._files.values():

@@ -32,7 +32,7 @@ _CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]
 
 
 class World(Schedule):
-    """The clock, the heap, the weather, the machines and the sessions."""
+    """The simulated clock, event heap, link conditions, machines and sessions."""
 
     def __init__(
         self, seed: int, genesis: Genesis, weather: Weather, *, build: Builder, trace: Trace | None = None
@@ -57,7 +57,7 @@ class World(Schedule):
         self.queue_bytes = QUEUE_BYTES
 
     def timelines(self) -> Timelines:
-        """What the peers that were told to trace have marked, in microseconds of the world."""
+        """Return the trace marks of the tracing peers, in simulated microseconds."""
         machines = self.machines.values()
         return Timelines(Moments(each.name, each.keypair.public_key, tuple(each.moments)) for each in machines)
 

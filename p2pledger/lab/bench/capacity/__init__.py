@@ -1,9 +1,9 @@
-"""How large a block may be, and what binds: ``p2pledger bench capacity``.
+"""Measures the largest useful block size, and the bottleneck: ``p2pledger bench capacity``.
 
 Definition. S is the capacity of a block: the bytes of all batches that it may name. For each S,
 
     (a) the network is saturated, and T_S measured: the mean interval between consecutive full blocks;
-    (b) it is offered 0.9 S / T_S bytes a second, open-loop, for N blocks behind a warm-up.
+    (b) it is offered 0.9 S / T_S bytes a second, open-loop, for N blocks after a warm-up.
 
 A probe (b) *passes* when every order due in the window was committed before the drain limit (five times the objective)
 and none was rejected, the backlog did not grow (the upper bound at 95 % of its slope is at most 1 % of the offered
@@ -84,7 +84,9 @@ __all__ = [
 
 
 def measure_capacity(settings: Settings, folder: Path, progress: Progress) -> Results:
-    """Measures everything and keeps it in the folder. InvalidInput before anything is run; P2PLedgerError of a run."""
+    """Run the whole measurement and store it in the folder. Raises InvalidInput before anything runs, and
+    P2PLedgerError if a run fails.
+    """
     settings.check()
     left = Budget(is_quick=settings.quick, now_s=time.monotonic)
     folder.mkdir(parents=True, exist_ok=True)

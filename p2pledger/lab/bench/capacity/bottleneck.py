@@ -15,18 +15,18 @@ from p2pledger.lab.bench.settlement_run import Plan
 __all__ = ["what_binds"]
 
 _LESS_BINDS: Final = 1.5
-"""Times sooner that blocks may come where something was taken away."""
+"""The factor by which blocks may come faster once a constraint is removed."""
 _BINDING_GAIN: Final = 0.10
-"""Least gain of what binds."""
+"""The smallest gain for which a constraint counts as the bottleneck."""
 _MEMORY_DISK: Final = Path("/dev/shm")
-"""Folder in memory, in the place of a disk."""
+"""An in-memory folder that replaces the disk."""
 
 
 def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tuple[str | None, dict[str, float | None]]:
-    """The name of what gives most when it is taken away, and for each what it gives: 0.2 is a fifth more.
+    """Return the bottleneck's name, and the gain from removing each constraint: 0.2 means 20 % more throughput.
 
-    None for one that could not be measured; and nothing is said to bind if that is so of all. Where the generator was
-    at its end already, it is what binds.
+    A gain is None if it could not be measured. If none could, no bottleneck is named. A generator that was already at
+    its limit is the bottleneck.
     """
     assert at.interval_s is not None
     plan = settings.plan

@@ -1,4 +1,4 @@
-"""How much time a measurement has, and what is done with it.
+"""The time budget of a capacity measurement.
 
 A quick one has ten minutes whatever the machine does: each kind of runs is to be done by its moment, and a run that is
 under way at the end is interrupted.
@@ -27,30 +27,30 @@ __all__ = [
 ]
 
 SATURATED_S: Final = 230.0
-"""Seconds behind the beginning by which all sizes of a quick measurement are saturated."""
+"""Seconds after the start by which a quick measurement must have saturated all sizes."""
 SATURATED_AGAIN_S: Final = 170.0
-"""Seconds behind it until which one may be saturated again."""
+"""Seconds after the start until which a size may be saturated again."""
 PROBED_S: Final = 330.0
-"""Seconds behind it by which each size is probed once."""
+"""Seconds after the start by which each size must be probed once."""
 PROBED_AGAIN_S: Final = 490.0
-"""Seconds behind it by which other loads are probed."""
+"""Seconds after the start by which other loads must be probed."""
 END_S: Final = 555.0
-"""Seconds behind it after which a run is interrupted; it takes half a minute at most to end."""
+"""Seconds after the start at which a run is interrupted. It then takes at most half a minute to end."""
 _AROUND_A_RUN_S: Final = 15.0
-"""Seconds that a run takes beside its window and its orders, before any was seen: it starts, drains, agrees, ends."""
+"""The first estimate of a run's overhead in seconds: starting, draining, agreeing and stopping."""
 _PREPARED_PER_S: Final = 15_000.0
-"""Orders a second that are signed before the window, and counted again behind it, on a busy machine."""
+"""The orders per second that a busy machine signs before the window and recounts after it."""
 NO_TIME: Final = "not measured: a quick measurement is limited to ten minutes"
 """Why a size has no figures."""
 Start = Callable[[Plan, float | None], dict[str, Any]]
 """Runs a plan in a fresh process, within so many seconds, keeps the run, and gives its values. P2PLedgerError with the
 code ``overdue`` if it took longer."""
 Run = Callable[[Plan], dict[str, Any]]
-"""The same, within the time that is left."""
+"""Like ``Start``, limited to the remaining time."""
 
 
 class Budget:
-    """How much time is left: without bound, or ten minutes in all where it has to be quick."""
+    """The remaining time: unlimited, or ten minutes in total for a quick measurement."""
 
     def __init__(self, *, is_quick: bool, now_s: Callable[[], float]) -> None:
         self.is_quick = is_quick
@@ -63,7 +63,7 @@ class Budget:
         return self._now_s() - self._began_s
 
     def following(self, start: Start) -> Run:
-        """Runs that are interrupted when no time is left, and from which is learned what runs take beside windows."""
+        """Return a function that runs a plan within the remaining time, and updates the estimate of the overhead."""
 
         def run(plan: Plan) -> dict[str, Any]:
             began_s = self._now_s()
@@ -90,13 +90,13 @@ class Budget:
 
 
 def _rate_of(plan: Plan) -> float:
-    """Orders a second of arrivals that are named here."""
+    """Return the orders per second of an arrival pattern."""
     return float(plan.arrivals.partition(":")[2])
 
 
 @contextmanager
 def what_is_overdue_ends_it() -> Iterator[None]:
-    """Nothing more is measured then, and the rest is made of what there is."""
+    """End the measurement quietly if a run is overdue. The report then uses the runs so far."""
     try:
         yield
     except P2PLedgerError as error:

@@ -42,8 +42,9 @@ _LUCK_SEEDS: Final = 4
 
 
 def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -> tuple[Rows, dict[str, Any]]:
-    """D_90 against the interval, and the share of blocks that find a rival, for each size. Unless quick, of the blocks
-    of several runs under their own seeds: how often blocks come is itself a matter of luck."""
+    """Measure, for each size, the time to reach 90 % of the nodes (D_90) and the stale block rate. Unless quick, it
+    uses several runs with different seeds, since block intervals are random.
+    """
     rows: Rows = [empty_row(size_bytes) | {"passed": False, "why": NO_TIME} for size_bytes in settings.sizes]
     saturated = []
     plan = settings.plan
@@ -96,7 +97,7 @@ def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -
 
 
 def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict[str, Any]:
-    """The figures of a row. ``slot_ms``: how often lots are drawn; 0 where that is all the time."""
+    """Return a row's figures. ``slot_ms`` is the time between lottery draws; 0 if they are continuous."""
     if missing := next((each for each in found if each.interval_s is None), None):
         return {"passed": False, "why": why_not(missing)}
     interval_ms = 1000 * fmean(each.interval_s for each in found if each.interval_s is not None)
@@ -126,5 +127,5 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
 
 
 def _reached(informed: Sequence[tuple[float, float]], share: float) -> float | None:
-    """Milliseconds until so much of the weight knew a block; None if it never did."""
+    """Return the milliseconds until this share of the weight knew a block; None if it never did."""
     return next((at_ms for at_ms, knows in informed if knows >= share), None)

@@ -17,23 +17,23 @@ from p2pledger.lab.bench.tables import histogram_of
 __all__ = ["Load", "load_after", "probe", "probe_warmup_s"]
 
 _LOWER_SHARES: Final = (0.8, 0.7, 0.6, 0.5, 0.4, 0.3)
-"""Shares of S / T_S that are tried when more was too much."""
+"""The shares of S / T_S that are tried after a higher load has failed."""
 _CARRIED: Final = 0.95
-"""Share of what a probe carried that was too much, which is tried next at the most."""
+"""After an overloaded probe, the next one offers at most this share of the throughput that it reached."""
 _PACES: Final = 3
 """Most probes of one load, where blocks are too empty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """Of S / T_S a share, in blocks that come no sooner than ``paced_ms``; None where T_S alone says how soon."""
+    """A probe's load: a share of S / T_S, and the minimum block interval ``paced_ms``; None derives it from T_S."""
 
     share: float
     paced_ms: int | None = None
 
 
 def load_after(probed: Sequence[Mapping[str, Any]]) -> Load | None:
-    """The one that is worth a probe behind these of one size, in their order; None if there is none."""
+    """Return the next load to probe after these probes of one size; None if no other is worthwhile."""
     last = probed[-1]
     share = last["share"]
     if last["passed"]:
@@ -59,7 +59,7 @@ def probe_warmup_s(settings: Settings, interval_s: float) -> float:
 
 
 def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run: Run, seed: int = 0) -> dict[str, Any]:
-    """(b): one row. Without figures where the run was not correct, or the generator too late: then it is no verdict."""
+    """Run one probe (b) and return its row. It has no figures or verdict if the run was wrong or the generator late."""
     assert found.interval_s is not None
     warmup_s = probe_warmup_s(settings, found.interval_s)
     pace = pace_parameters(settings.plan, load.paced_ms or 1000 * found.pace_s(load.share))

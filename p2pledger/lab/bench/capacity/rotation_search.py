@@ -45,14 +45,15 @@ _PROBE_BLOCKS: Final = 200
 _QUICK_SECONDS: Final = 40.0
 """Longest window of a probe in a quick measurement."""
 _PROBE_LEAST_S: Final = 20.0
-"""Shortest window of a probe. So long it takes to bound the slope of a backlog by 1 % of the load: its saw teeth are a
-tenth of a second high."""
+"""The shortest probe window. It takes this long to bound the backlog's slope to 1 % of the load, since the backlog
+fluctuates by a tenth of a second's load.
+"""
 _CONFIRM_BLOCKS: Final = 3_000
 """Blocks of a probe that confirms."""
 _CONFIRM_SEEDS: Final = 2
 """Seeds under which it is confirmed."""
 _NEXT_SIZE: Final = 1.25
-"""Times longer that blocks of the next size are taken to last than those of the last one, before they are measured."""
+"""The assumed ratio of the next size's block time to the last one's, until it is measured."""
 _FIRST_GUESS_S: Final = 0.2
 """Seconds that a block of the first size is taken to last."""
 
@@ -103,7 +104,7 @@ def search_by_turn(settings: Settings, start: Start, left: Budget, keep: Keep) -
 def _probe_all(
     settings: Settings, saturated: Sequence[Saturated], run: Run, left: Budget, rows: Rows, keep: Keep
 ) -> None:
-    """Each size at 0.9 of what saturation gave; then, round after round, those that failed at their next loads."""
+    """Probe each size at 0.9 of its saturation rate, then retry the failed ones at their next loads, in rounds."""
     waiting = [(found, Load(SHARE)) for found in saturated if not _why_no_probe(found, settings.objective_ms)]
     until_s = PROBED_S
     while waiting:
@@ -130,14 +131,14 @@ def _probe_all(
 
 
 def _why_no_probe(found: Saturated, objective_ms: float) -> str:
-    """Empty if there is one to make."""
+    """Return why a size cannot be probed, or "" if it can."""
     if found.interval_s is None:
         return why_not(found)
     return "blocks alone take longer than the objective" if 1000 * found.interval_s > objective_ms else ""
 
 
 def _frontier(settings: Settings, rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """For each size what it sustains, the greatest share of S / T_S that passed and the least that failed.
+    """Return for each size its sustained rate, and the highest passing and lowest failing share of S / T_S.
 
     0 bytes a second where all that was tried failed; None where nothing was, where its blocks were too empty to say so,
     or where no run had figures.

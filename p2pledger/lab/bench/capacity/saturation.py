@@ -33,11 +33,11 @@ __all__ = [
 SHARE: Final = 0.9
 """Share of S / T_S that is probed first, and how full blocks are meant to be then."""
 _SOONER: Final = 0.9
-"""Share of the time of a full block of a saturated network that a block takes at the load of a probe."""
+"""The block time at a probe's load, as a share of a full block's time under saturation."""
 FULL: Final = 0.85
 """Share of its capacity from which on a block is full."""
 DRAIN_OBJECTIVES: Final = 5
-"""Times the objective that an order is waited for."""
+"""How long to wait for an order, in multiples of the latency objective."""
 QUICK_WARMUP_S: Final = 5.0
 """Longest warm-up of a quick measurement."""
 _QUICK_SATURATING_S: Final = 10.0
@@ -45,9 +45,9 @@ _QUICK_SATURATING_S: Final = 10.0
 SATURATING_BLOCKS: Final = 25
 """Blocks for which a saturated network is watched."""
 _LEAST_FULL: Final = 5
-"""Fewest intervals between full blocks that say anything."""
+"""The fewest intervals between full blocks that give a result."""
 _HEADROOM: Final = 1.8
-"""Times what the blocks are thought to take that is offered to saturate them."""
+"""The load offered for saturation, as a multiple of the estimated capacity."""
 _ATTEMPTS: Final = 3
 """Most runs in which it is tried to fill the blocks of one size."""
 _MOST_PER_S: Final = 9_000.0
@@ -55,16 +55,16 @@ _MOST_PER_S: Final = 9_000.0
 _ORDER_BYTES: Final = 460.0
 """Bytes of an order, before any was seen."""
 BY_LUCK: Final = ("pow", "pos")
-"""Engines whose slots come by luck."""
+"""The engines that assign slots by lottery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Saturated:
-    """What (a) found."""
+    """The result of saturating the network (a)."""
 
     size_bytes: int
     intervals_s: tuple[float, ...]
-    """Between neighbours that were both full; empty where they were too few to say anything."""
+    """The intervals between consecutive full blocks; empty if there were too few."""
     order_bytes: float
     times: tuple[BlockTimes, ...]
     faults: tuple[str, ...] = ()
@@ -114,7 +114,7 @@ class Saturated:
 
 
 def saturating_s(settings: Settings, guess_s: float) -> tuple[float, float]:
-    """The warm-up and the window behind it."""
+    """Return the lengths of the warm-up and of the window after it."""
     warmup_s, window_s = max(2.0, 5 * guess_s), max(4.0, min(20.0, SATURATING_BLOCKS * guess_s))
     if settings.quick:
         return min(warmup_s, QUICK_WARMUP_S), min(window_s, _QUICK_SATURATING_S)
@@ -136,8 +136,9 @@ def saturate(
     again: Callable[[], bool] = lambda: True,
     window_s: float | None = None,
 ) -> Saturated:
-    """(a). ``guess_s``: what T_S may be; where the blocks were not full, and ``again``, with twice the load, and where
-    there is no more of it, with blocks that come as the generator fills them. ``window_s``: another than the usual."""
+    """Saturate the network (a). ``guess_s`` estimates T_S. With ``again``, blocks that were not full are retried with
+    twice the load, or at the generator's limit with a longer interval. ``window_s`` overrides the window.
+    """
     base = plan or settings.plan
     rate = saturating_rate(size_bytes, guess_s)
     warmup_s, usual_s = saturating_s(settings, guess_s)
@@ -180,7 +181,7 @@ def saturate(
 
 
 def fits_of(saturated: Sequence[Saturated]) -> dict[str, Any]:
-    """For each clock and share the median of full blocks over their size; None where six sizes do not reach."""
+    """Fit the median times of full blocks to their size, for each clock and share; None with fewer than six sizes."""
     fits: dict[str, Any] = {}
     for clock in CLOCKS:
         shares = sorted(

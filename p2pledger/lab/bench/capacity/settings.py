@@ -97,8 +97,7 @@ def varied_parameters(engine: str) -> set[str]:
 
 
 def pace_parameters(plan: Plan, interval_ms: float) -> dict[str, int]:
-    """The parameters with which blocks come no sooner, and views are given the time for that; none where blocks have
-    their slots."""
+    """Return the parameters that set this minimum block interval and a matching view timeout. Simplex only."""
     if plan.engine != "simplex":
         return {}
     return _least_interval(max(1, round(interval_ms), plan.parameters.get("block_interval_ms", 0)))

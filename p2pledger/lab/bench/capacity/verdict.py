@@ -1,4 +1,4 @@
-"""What a run says about blocks of its size: the row that is kept of it, and whether it passes."""
+"""Turns a run into a result row for its block size, and decides whether it passes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _COLUMNS: Final = (
 """Fields of a row, in their order."""
 Rows = list[dict[str, Any]]
 Keep = Callable[[Rows], None]
-"""Keeps the rows that are in, should nothing follow."""
+"""Stores the rows so far, in case the measurement ends early."""
 
 
 def empty_row(size_bytes: int) -> dict[str, Any]:
@@ -55,7 +55,7 @@ def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]
 
 
 def why_unusable(run: Mapping[str, Any]) -> list[str]:
-    """Why a run says nothing about the network; empty if it does."""
+    """Return why a run is no valid measurement of the network, or "" if it is one."""
     why = list(run["faults"])
     if run["lag_p99_ms"] > lag_allowed_ms(histogram_of(run)):
         why.append(f"the generator was {run['lag_p99_ms']:g} ms late")
@@ -67,11 +67,11 @@ def too_empty(fill: float) -> str:
 
 
 def is_fill_alone(row: Mapping[str, Any]) -> bool:
-    """Whether it kept everything, but its blocks were too empty to speak for their size."""
+    """Return whether a probe met all criteria except that its blocks were too empty."""
     return row["fill"] is not None and row["why"] == too_empty(row["fill"])
 
 
 def is_unmeasured(row: Mapping[str, Any]) -> bool:
-    """Whether it says nothing about the network: there was no time, a run was wrong, or a generator too late."""
+    """Return whether a row has no valid figures: time ran out, a run was wrong, or the generator was late."""
     asked = row["interval_ms"] if row["share"] is None else row["fill"]
     return asked is None

@@ -54,7 +54,7 @@ class Prediction:
     p99_ms: float | None
     blocks_per_s: float
     busy_share: float
-    """Of the mean validator's time, on the processor or waiting for the disk."""
+    """The share of the mean validator's time that is spent on the processor or waiting for the disk."""
     capacity: Capacity
 
 
@@ -96,7 +96,7 @@ class Report:
     cluster_checks: tuple[ClusterCheck, ...] = ()
     capacity_check: CapacityCheck | None = None
     load_average: float = 0.0
-    """Of this machine, in the minute before the measurements."""
+    """This machine's load average in the minute before the measurements."""
 
 
 def predict(

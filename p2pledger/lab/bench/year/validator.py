@@ -60,9 +60,9 @@ class Work:
     store_s: float = 0.0
     total_s: float = 0.0
     entered_in_python: int = 0
-    """Instructions."""
+    """The number of instructions entered by the Python rules."""
     settled_in_bulk: int = 0
-    """Trades."""
+    """The number of trades settled by the bulk path."""
     settlement_height: int = 0
     most_settled: int = 0
     """Of the first block that settled the most trades in bulk."""

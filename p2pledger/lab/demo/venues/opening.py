@@ -1,4 +1,4 @@
-"""What is on the ledger before the first trade: the share, four markets, custody, credit lines and cover."""
+"""Sets up the ledger before the first trade: the share, four markets, custody, credit lines and cover."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _PRICE_DAYS: Final = 5
 
 
 class Act(NamedTuple):
-    """A transaction to be. The first signer pays."""
+    """A planned transaction. The first signer pays."""
 
     signers: tuple[str, ...]
     operations: Sequence[Operation]

@@ -22,12 +22,12 @@ VENUES: Final = tuple(f"VENUE-{letter}" for letter in "ABCDEFGHIJKL")
 BROKERS: Final = tuple(f"broker-{number}" for number in range(1, 7))
 FAILING: Final = BROKERS[-1]
 LATE: Final = "fund-7"
-"""Makes the last sale of the day, and has its shares one day too late."""
+"""The fund that makes the day's last sale, and gets its shares one day too late."""
 BROKER_OF: Final = {f"fund-{number + 1}": BROKERS[number % len(BROKERS)] for number in range(7)}
 TRADERS: Final = (*BROKERS, *BROKER_OF)
 COVER: Final = 20_000_00
 SPARE_CASH: Final = 1_000_00
-"""Of the late fund, for its penalty."""
+"""The late fund's extra cash, for its penalty."""
 
 OPENING: Final = 8 * 60
 ROUNDS: Final = range(9 * 60 + 15, 16 * 60, 30)

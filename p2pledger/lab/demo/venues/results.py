@@ -1,4 +1,4 @@
-"""What came of the day in one way, as the ledger tells it, and whether its holdings and cycles bear that out."""
+"""Reads the day's results for one settlement model from the ledger, and checks its holdings and cycles."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ __all__ = ["Villain", "said"]
 
 
 class Villain:
-    """A peer in disguise. ``answer`` may change what the peer inside says; ``add`` says more."""
+    """A Byzantine wrapper around an honest peer. ``answer`` may alter the peer's messages, and ``add`` sends more."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         self.inner = inner
@@ -81,11 +81,11 @@ class Villain:
         return effects
 
     def answer(self, send: Send) -> Iterable[Effect]:
-        """What goes to another validator in the place of this."""
+        """Return the messages to send to another validator instead of this one."""
         return (send,)
 
     def add(self, heard: Received) -> Iterable[Effect]:
-        """What is said on hearing this from another validator."""
+        """Return the extra messages to send on receiving this one from another validator."""
         return ()
 
     # Tools
@@ -105,7 +105,7 @@ class Villain:
         return VoteMessage(self.vote(view, VoteKind.NULLIFY, ZERO_HASH).encode())
 
     def heard_of(self, heard: Received) -> tuple[int, bytes] | None:
-        """The view and block that a message of the vote speaks of (zero: of none); None for other messages."""
+        """Return the view and block (zero for none) of a consensus message; None for other messages."""
         known = said(heard.payload)
         if known is None:
             return None

@@ -30,7 +30,7 @@ __all__ = ["Equivocator"]
 
 
 class Equivocator(Villain):
-    """Two proposals for one view. Every second validator, in the order of their keys, hears the other story."""
+    """Makes two proposals for one view. Every second validator, in key order, gets the other one."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
@@ -42,9 +42,9 @@ class Equivocator(Villain):
         return signer is not None and signer % 2 == 1
 
     def answer(self, send: Send) -> list[Effect]:
-        """The peer's own message as it is to one half; to the other, a second proposal in the place of the first.
+        """Send the peer's message unchanged to one half, and a second proposal instead of the first to the other.
 
-        What proves the one story is kept from those who hear the other.
+        Each half is denied the messages that support the other's proposal.
         """
         if not self._hears_other_story(send.session):
             return [send]
@@ -66,7 +66,7 @@ class Equivocator(Villain):
         return [Send(send.session, ProposalMessage(other.encode(), vote.encode()).encode())]
 
     def add(self, heard: Received) -> list[Effect]:
-        """Whoever speaks for a block hears that it is right and final; the others, that its view is to be left."""
+        """Send a block's supporter notarise and finalise votes for it, and sometimes the others a nullify vote."""
         known = self.heard_of(heard)
         if known is None:
             return []

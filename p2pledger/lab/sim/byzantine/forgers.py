@@ -37,7 +37,7 @@ _KINDS: Final = (VoteKind.NOTARISE, VoteKind.FINALISE)
 
 
 class Impersonator(Villain):
-    """Votes and proves in the names of others.
+    """Forges votes and certificates in the names of other validators.
 
     It fills the places of others with votes under its own signature or under none that holds, and shows certificates
     whose quorum is itself, over and over, or others who never signed. (That it also tries to open sessions with hellos
@@ -106,7 +106,9 @@ class Forger(Villain):
 
 
 class Replayer(Villain):
-    """Keeps what others said and says it again, to anybody, at any time: votes, proposals, blocks, batches, wishes."""
+    """Records the votes, proposals, blocks, batches and requests of others, and replays them to any node at any
+    time.
+    """
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
@@ -121,7 +123,7 @@ class Replayer(Villain):
 
 
 class StaleVoter(Villain):
-    """Votes where it has no business: in views long left, far ahead, and of other epochs; for blocks that lost, too."""
+    """Votes in long-past views, far-future views and other epochs, and for blocks that have lost."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)

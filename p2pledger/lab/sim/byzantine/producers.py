@@ -52,7 +52,7 @@ def unpack(row: bytes | None) -> Any:
 
 
 class Producer(Villain):
-    """What those who write blocks share: to know their own, and the blocks that they hear of."""
+    """The base of Byzantine block producers. It recognises its own blocks and those that it receives."""
 
     def own_block(self, send: Send) -> Block | None:
         """Return the block in this message, if this node produced it."""
@@ -177,8 +177,8 @@ class BlockForger(Producer):
 class LongRangeStaker(Producer):
     """Writes a second chain from the genesis on, alone, with its own old stake, and shows it when it is long.
 
-    A peer that hears of nobody lives in its cellar; time and again its chain is shown to all, and whoever asks for its
-    ancestors gets them.
+    It runs a hidden, isolated peer. It announces that peer's chain to all nodes repeatedly, and serves its ancestors on
+    request.
     """
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
@@ -220,7 +220,7 @@ class LongRangeStaker(Producer):
                 return ()
 
     def _live(self, event: Event, now_ms: int) -> None:
-        """Everything that the peer in the cellar asks for is done at once; nobody hears what it says."""
+        """Execute the hidden peer's effects at once, and drop its messages."""
         events = [event]
         while events:
             for effect in self._shadow.step(events.pop(0), now_ms):
@@ -238,7 +238,7 @@ class LongRangeStaker(Producer):
 
 
 class Grinder(Producer):
-    """Leaves a slot of its own empty when the chance that its block would make does not suit it.
+    """Skips its own slot when the randomness that its block would produce is unfavourable.
 
     Under pos it counts the lots that its stakes would win some blocks later with the modifier that its block makes, and
     keeps a block back that makes fewer than the average. Under dpos it looks at the order of the next round with its

@@ -46,12 +46,12 @@ BOOKKEEPERS: Final[tuple[tuple[str, Callable[[Evidence, History], list[str]]], .
     ("certificates", check_certificates),
     ("debts", check_debts),
 )
-"""Those who also want to know what the final chain means according to the second books."""
+"""The checkers that also need the reference ledger's replay of the final chain."""
 _MOST_PER_CHECKER: Final = 5
 
 
 def judge(evidence: Evidence) -> list[Violation]:
-    """All violations, at most five of each checker: the first ones tell."""
+    """Return all violations, at most the first five of each checker."""
     found = _breaches(evidence)
     for name, check in CHECKERS:
         found += [Violation(evidence.seed, name, sentence) for sentence in check(evidence)[:_MOST_PER_CHECKER]]
@@ -63,7 +63,7 @@ def judge(evidence: Evidence) -> list[Violation]:
 
 
 def _breaches(evidence: Evidence) -> list[Violation]:
-    """What the world itself ran into, each thing once."""
+    """Return the violations that the simulation itself detected, without duplicates."""
     found: list[Violation] = []
     counts: Counter[str] = Counter()
     for checker, node, sentence in dict.fromkeys(evidence.breaches):
@@ -77,7 +77,7 @@ _OWN_FAULTS: Final = ("exception", "disk", "livelock")
 
 
 def judge_beyond(evidence: Evidence) -> list[Violation]:
-    """What may not happen either where the adversary is greater than the engine survives.
+    """Return the violations of the properties that must hold even when the adversary exceeds the engine's threshold.
 
     No honest node breaks its own word, contradicts its votes, overfills its queues or runs into an exception, and two
     ledgers raise the alarm.

@@ -105,7 +105,7 @@ def remembered(height: int, code: int, operation: int) -> bytes:
 
 
 def skeleton_of(name: str) -> bytes:
-    """Under what all names of parties lie that look like this one; of names in ASCII, which all are here."""
+    """Return the key that all lookalike party names share. It handles only ASCII, which all names here are."""
     assert name.isascii()
     letters = "".join(LOOKS_LIKE.get(letter, letter) for letter in name.lower())
     return digest(b"p2pl.lk1", bytes([2]), "".join(letter for letter in letters if letter.isalnum()).encode())
@@ -185,7 +185,7 @@ class Books:
         return Turns(self.engine)
 
     def view(self) -> View:
-        """What an election may read; under pos it changes the age of a stake there."""
+        """Return the state that an election may read. Under pos the election also resets a stake's age in it."""
         return View(self.stakes, frozenset(key for key, _ in self.reports), self.seats[0])
 
     def seats_of(self, epoch: int) -> tuple[Any, ...]:
@@ -302,7 +302,7 @@ class Books:
         self._tidy()
 
     def _tidy(self) -> None:
-        """Rows of nothing are no rows."""
+        """Delete the rows that are all zeros."""
         for key in [key for key, row in self.holdings.items() if row == (0, 0)]:
             del self.holdings[key]
         tables: tuple[dict[Any, Any], ...] = (self.locks, self.native, self.stakes, self.finality)

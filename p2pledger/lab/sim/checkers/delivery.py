@@ -1,4 +1,4 @@
-"""Delivery: whoever asks once is told once, and what a client hears of an order makes a story that can be true.
+"""Delivery: each submission gets one outcome, and a client's status updates come in a possible order.
 
 That a transaction is settled comes in a session as often as it was handed in there, and no oftener; what is told must
 be true besides (that is for validity to say). Who follows its orders hears in a session, in this order:

@@ -1,5 +1,5 @@
-"""Who may write which block, worked out a second time from docs/reference/protocol/chain-engines.md and consensus.md,
-and nothing else.
+"""A reference implementation of producer selection, written only from docs/reference/protocol/chain-engines.md and
+consensus.md.
 
 Each class keeps the rows of one engine in plain numbers, says whether a block is by somebody who may produce it, and
 follows it. Nothing is shared with the ledger or the engines, so one mistake would have to be made twice.
@@ -47,7 +47,7 @@ class Election(Protocol):
     """The rows of one engine."""
 
     def rows(self) -> list[tuple[bytes, bytes]]:
-        """Beside row 0 of table ENGINE."""
+        """Return the engine's rows of table ENGINE, other than row 0."""
         ...
 
     def fault(self, header: Any, view: View) -> str | None:
@@ -226,7 +226,7 @@ class Delegation:
         return order[place % len(order)]
 
     def _walk(self, slot: int, view: View) -> Delegation:
-        """As it stands in ``slot``, before the block there: everything that silence has done since the newest block."""
+        """Advance the records to ``slot``, before its block, applying the empty slots since the newest block."""
         now = Delegation(
             self.width,
             self.rounds,
@@ -299,7 +299,9 @@ def contradiction(
     seat: Callable[[int, int], bytes | None],
     is_signed: Callable[[bytes, bytes, bytes], bool],
 ) -> tuple[bytes, int, int, int] | None:
-    """(key, epoch, kind, view) of whom two statements convict, or None. ``seat`` names (epoch, signer)'s key."""
+    """Return (key, epoch, kind, view) if two messages prove equivocation, else None. ``seat`` maps (epoch, signer) to a
+    key.
+    """
     try:
         one, other = (_statement(data) for data in (first, second))
     except (ValueError, TypeError, IndexError):
