@@ -210,13 +210,13 @@ class Evidence:
     """the transactions of the market business (``p2pledger.lab.sim.business``)"""
     changes: list[BlockChanges] = field(default_factory=list)
     """of each final block, unless the rules version is the first"""
-    is_modelled: bool = True
-    """False: the business may use any operation, so the reference ledger follows only the seats and the rules."""
     is_business_over: bool = False
     hearsay: list[tuple[bytes, int]] = field(default_factory=list)
     """(transaction, height) of what Byzantine nodes reported to clients as final"""
     reached: Counter[str] = field(default_factory=Counter)
     """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
+    is_modelled: bool = True
+    """False: the business may use any operation, so the reference ledger follows only the seats and the rules."""
     readings: list[ClockReading] = field(default_factory=list)
     restarts: list[Restart] = field(default_factory=list)
     audits: list[StoreAudit] = field(default_factory=list)
