@@ -190,6 +190,7 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
         waits = is_held(books, record, each) if is_ordered else closed_before(books, [asset], row.record_ms)
         if not waits and is_ordered and redeeming_action(books, asset):  # Only encumbered units are left to be paid.
             each = replace(each, status=ActionStatus.RECORDED)
+            unschedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
             schedule(books, row.record_ms, DueKind.COUNT_VOTERS, record)
         elif not waits:
             each = record_former_holders(books, record, replace(each, status=ActionStatus.RECORDING))
