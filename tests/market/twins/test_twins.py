@@ -135,7 +135,7 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
 
-@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140])
+@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221])
 def test_seeds_that_once_had_findings(seed):
     assert play(draw(seed), NEWEST_RULES).findings == []
 
@@ -153,6 +153,15 @@ def test_a_repo_starts_only_if_its_start_date_is_not_after_a_call(disturbance, s
     deals = Call(when(-12, 15), "bond", 3), Repo(when(2, 11), "bond", "erin", "carol", 1, 4, lag=start_day - 2)
     result = play(Scenario(disturbance, deals), NEWEST_RULES)
     assert (result.findings, result.counts["Repo", stage]) == ([], 1)
+
+
+@pytest.mark.parametrize("delay", [Outage, Stop])
+@pytest.mark.parametrize(("announced_at", "stage"), [(when(0, 9), "done"), (when(2, 14), "refused")])
+def test_rights_get_no_deadline_that_a_delayed_trade_has_already_missed(delay, announced_at, stage):
+    sale = Trade(when(0, 8), "rights", "alice", "grace", 3, lag=2, market="GROSS")
+    exercise = Reorganisation(announced_at, "rights", 2, "exercise", (("successor", "1", 1),))
+    result = play(Scenario(delay(when(1, 13), when(2, 19, 30)), (sale, exercise)), NEWEST_RULES)
+    assert (result.findings, result.counts["Exercise", stage]) == ([], 1)
 
 
 def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):
