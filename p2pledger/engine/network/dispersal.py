@@ -53,8 +53,6 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["DISPERSING_WIRE_VERSION", "Dispersal"]
-
 DISPERSING_WIRE_VERSION: Final = 3
 _MIN_RELAYS: Final = 6
 _MIN_BATCH_BYTES: Final = 4_096
