@@ -105,8 +105,9 @@ class Worlds:
         return found
 
     def _refuse_absent(self, what: str) -> None:
-        """Raise unless all validators are nodes of this directory: one that stayed behind would hold blocks that the
-        others no longer know."""
+        """Raise unless all validators are nodes of this directory. One that was not restored would keep undone
+        blocks.
+        """
         nodes = self._nodes
         if nodes.adding.locked():
             raise InvalidInput("a node is being added", hint="Try again when that has ended", code="busy")
@@ -115,7 +116,9 @@ class Worlds:
         refuse_external(nodes.external(), what)
 
     async def _refuse_external_nodes(self) -> None:
-        """Even an observer would hand the undone blocks back to the validators, with their certificates."""
+        """Refuse a restore if a node runs elsewhere. Even an observer would return the undone blocks to the
+        validators.
+        """
         connected: dict[bytes, str] = {}
 
         async def ask(node: Node) -> None:
@@ -140,7 +143,7 @@ class Worlds:
         return False
 
     async def _close_at_rest(self) -> Standing:
-        """Closes all validators at one final height, with nothing on its way.
+        """Close all validators at the same final height, with no transactions in flight.
 
         An engine that makes blocks all the time never rests: its nodes are closed together, and the lowest one counts.
         A node without a seat may be behind or down, since it has cast no votes that others could contradict.

@@ -246,7 +246,7 @@ class Cluster:
             Topology.parse(text, where=str(self._network)).check_names(names)
 
     def _lay_network(self, asked: str | None) -> None:
-        """Keep the manifest that is asked for. Each node gets a copy when it starts."""
+        """Store the requested manifest. Each node gets a copy when it starts."""
         kept = self.directory / NETWORK_FILE
         if asked:
             write_durably(kept, asked.encode())

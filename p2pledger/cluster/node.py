@@ -89,7 +89,7 @@ class Node(ABC):
         self.is_closed = False
         """Whether it is running with its sockets and files closed."""
         self.identity: ProcessIdentity | None = None
-        """The process that it runs in."""
+        """The process in which the node runs."""
         self._control = -1
         self._ready: trio.lowlevel.FdStream | None = None
         self._unread = bytearray()
@@ -111,7 +111,7 @@ class Node(ABC):
 
     @property
     def is_ready(self) -> bool:
-        """It has caught up since its start, and answers."""
+        """Whether the node has caught up since its start, and answers."""
         return self.state == "running" and self.is_running and not self.is_paused
 
     @property
@@ -317,7 +317,7 @@ class Node(ABC):
             self._order({"peers": {key: list(place) for key, place in peers.items()}})
 
     def shun(self, keys: Sequence[bytes]) -> None:
-        """Have no sessions with the nodes of these keys until other ones are named; a restarted node knows none."""
+        """Make the node refuse sessions with these keys until the next call. A restart clears the list."""
         if self._control >= 0:
             self._order({"shun": [key.hex() for key in keys]})
 

@@ -246,7 +246,7 @@ class Nodes:
         node.skip_time(*self.skipped_ms)  # The others may not have run all of its tasks yet.
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
-        """Return why nobody should wait for a node to get ready, or nothing. External validators count as running."""
+        """Return why a node cannot become ready, or "" if it can. External validators count as running."""
         validators, strangers = validators or self.validators(), self.faults.strangers_of(node.name)
         if validators.signer_of(node.key) is None and node.name not in self.added:  # Added nodes are readers.
             return f"{node.name} was voted out: it runs, but gets blocks only if the network admits it as a reader"

@@ -102,7 +102,7 @@ def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
 
 
 def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators: Validators | None = None) -> str:
-    """Why a node that runs cannot get ready: a sentence; empty if it can.
+    """Return why a running node cannot become ready, or "" if it can.
 
     ``absent``: the validators out of its reach, with what they are instead: killed, paused, cut off. ``validators``:
     those in force, by default the founders.

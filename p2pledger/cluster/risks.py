@@ -27,7 +27,7 @@ from p2pledger.primitives.responses.governance import ProposalStatus
 
 _PROBE_S: Final = 3.0
 CALL_POLLS: Final = 20
-"""A new node that has just started has this many polls to call."""
+"""The number of polls for which a newly started node is given time to connect."""
 _POLL_S: Final = 0.5
 _MAX_NAMED: Final = 10
 
@@ -174,7 +174,9 @@ async def _answers(remote: Remote, name: str) -> bool:
 
 
 async def _has_called(client: Client, key: bytes, polls: int) -> bool:
-    """A node without a seat has no known address, but it calls the validators while it waits."""
+    """Return whether a node without a seat has dialled the validators. Its address is unknown, so it cannot be
+    asked.
+    """
     for poll in range(polls):
         await trio.sleep(_POLL_S if poll else 0)
         try:

@@ -85,7 +85,7 @@ def read_network(path: Path) -> str:
 
 
 class Watched:
-    """Progress for people: a bar with the time that remains on a terminal, else a line for each step."""
+    """Shows progress: a bar with the remaining time on a terminal, or else one line for each step."""
 
     def __init__(self) -> None:
         self._bar: Bar | None = None

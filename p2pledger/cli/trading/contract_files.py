@@ -461,7 +461,7 @@ def only_contract(file: Path, hint: str = "Compare files with one contract each"
 
 
 def _parted(rows: Iterable[tuple[str, str, str]]) -> list[tuple[str, str]]:
-    """Labels and values; each part of a contract begins with its name."""
+    """Return rows of labels and values, with each part of the contract led by its name."""
     parted, last = [], ""
     for part, label, value in rows:
         if part != last:
@@ -472,7 +472,9 @@ def _parted(rows: Iterable[tuple[str, str, str]]) -> list[tuple[str, str]]:
 
 
 def _plain(event: Event, is_right: bool) -> dict[str, Any]:
-    """An event with the names of the standard. ``is_right``: of a contract that is exercised."""
+    """Return an event as JSON values under the standard's names. ``is_right``: the contract is one that is
+    exercised.
+    """
     from p2pledger.market.contracts.decimals import ONE
     from p2pledger.market.contracts.moments import moment_text
 

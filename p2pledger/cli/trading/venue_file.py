@@ -66,7 +66,7 @@ def apply(
 
 
 def _print_problems(report: Report) -> None:
-    """A bad default is a problem of every venue, and is printed once."""
+    """Print a file's problems. A bad default affects every venue, but is printed once."""
     alike = defaultdict(list)
     for problem in report.problems:
         alike[problem.key, problem.cause].append(problem)

@@ -90,7 +90,7 @@ __all__ = ["ChainEngine", "Recovered"]
 _ORPHAN_BYTES: Final = 16_777_216
 _SENDER_BYTES: Final = 4_194_304
 _SIDE_BLOCKS: Final = 1_024
-"""Blocks in the tree that are not on the head's chain; twice as many if others wait for them."""
+"""The most blocks in the tree outside the head's chain; twice as many if orphans wait for them."""
 _ALIKE: Final = 2
 """Unrequested blocks accepted from one key for one slot. Two are enough as evidence of equivocation."""
 _MOST_ALIKE: Final = 16
@@ -106,7 +106,7 @@ _LOOK_MS: Final = 1_000
 """The longest delay between scans of the orphans, when there are many and few are new."""
 _FEW: Final = 64
 _FEW_NEW: Final = 16
-"""Many orphans: more than ``_FEW``. Few new ones: less than one in ``_FEW_NEW``."""
+"""The orphans are "many" above ``_FEW``, and the new ones are "few" below one in ``_FEW_NEW``."""
 _WEIGHED_AT_ONCE: Final = 16
 """The most rival chains, forking below the last final block, that one scan weighs."""
 _MAX_DEFERRAL_MS: Final = 30_000
@@ -122,7 +122,7 @@ class _Deferral:
     fork: Past
     until_ms: int
     final_time_ms: int
-    """If the last final block is later than this by then, the node is catching up."""
+    """The node is catching up if its last final block is later than this time at the deadline."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,7 +198,7 @@ class ChainEngine(Engine):
 
         final = recovered.final
         self._start = final
-        """Weights are counted from here on."""
+        """The block from which weights are counted."""
         self._order = 0
         self._root = TreeBlock(final, None, None, b"", 0, Tally.at(final.height), -1, accepted=True)
         self._head = self._root
@@ -213,14 +213,14 @@ class ChainEngine(Engine):
         """Blocks of the tree by key, with the heights that they confirm, while they confirm any."""
         self._accused: set[bytes] = set()
         self._orphans = Orphans(_ORPHAN_BYTES, _SENDER_BYTES)
-        """Blocks without a place in the tree yet, whose seals are good."""
+        """Blocks with valid seals whose parents are not executed in the tree yet."""
         self._early: set[bytes] = set()
         """Orphans whose slot has not begun yet."""
         self._refused: OrderedDict[bytes, str] = OrderedDict()
         self._wanted_ms: dict[bytes, int] = {}
         """Missing ancestors, and when they will be asked for again."""
         self._wanted_times: dict[bytes, int] = {}
-        """How often they have been asked for: nobody may have them, so each pause is twice the one before."""
+        """The number of requests for each missing ancestor. Pauses double, since no peer may have it."""
         self._look_for_missing = False
         self._look_for_rivals = False
         self._strays = 0
@@ -382,7 +382,7 @@ class ChainEngine(Engine):
         self._admit(queue)
 
     def _is_excess(self, block: Block) -> bool:
-        """Whether two others of this key and slot are held, and nobody waits for this one.
+        """Return whether to drop a block: two others of its key and slot are held, and no orphan waits for it.
 
         A producer may seal any number of blocks for its slot. If others built on one of them it will be asked for.
         """
@@ -853,7 +853,9 @@ class ChainEngine(Engine):
         self._look_for_rivals = bool(self._unweighed)
 
     def _warn_of(self, tree: Sequence[Header], fork: Past) -> None:
-        """Headers cannot prove every rival's weight, and a real fork must not stay silent."""
+        """Warn of a long rival chain. Headers cannot prove every rival's weight, and a real fork must not go
+        unnoticed.
+        """
         tip = max(tree, key=lambda header: header.height)
         is_long = tip.height > fork.ref.height + self._finality_depth
         if is_long and not self._rule.ranged and self._now_ms >= self._next_warning_ms:
@@ -924,7 +926,7 @@ class ChainEngine(Engine):
     # --- own blocks -------------------------------------------------------------------------------------------------
 
     def _produce(self) -> int | None:
-        """Asks for a block if it is this key's turn. Returns when to look again, None if something else will happen."""
+        """Request a block if it is this key's turn. Return when to check again, or None to wait for an event."""
         head, producer = self._head, self._producer
         standing = self._ask(head.ref.id) if producer is not None and head.executed else None
         if producer is None or standing is None or self._contradicted:

@@ -56,7 +56,7 @@ from p2pledger.primitives.chain.blocks import Header
 __all__ = ["Tally"]
 
 _MAX_RIVAL_RANGES: Final = 16
-"""So many separate ranges of one key, the newest, count on a rival's path. Honest keys rarely leave gaps."""
+"""The most ranges of one key, the newest, that count on a rival's path. Honest keys rarely leave gaps."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["DposProof", "DposRule", "commitment_to"]
 
 _SLOTS_SEARCHED: Final = 4_096
-"""How far back a delegate looks for the slot in which it committed: less than three rounds are needed."""
+"""The most slots that a delegate searches backwards for its commitment. Fewer than three rounds are needed."""
 
 
 def commitment_to(secret: bytes) -> bytes:

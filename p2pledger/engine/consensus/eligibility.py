@@ -25,7 +25,7 @@ class Stake:
 
 @dataclass(frozen=True, slots=True)
 class PowStanding:
-    """``target``: the greatest hash, as a 256-bit number, that wins the block above."""
+    """The state that proof of work needs: ``target``, the greatest 256-bit hash that wins the next block."""
 
     target: int
 

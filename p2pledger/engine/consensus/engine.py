@@ -132,7 +132,7 @@ class CertificateArrived(Input):
 
 @dataclass(frozen=True, slots=True)
 class CertificateWanted(Input):
-    """A peer asks for the certificates of views in ``from_view .. to_view`` (inclusive) that it misses."""
+    """A peer asks for the certificates of views in ``from_view .. to_view`` (inclusive) that it lacks."""
 
     sender: bytes
     from_view: int
@@ -161,7 +161,7 @@ class BranchArrived(Input):
 
 @dataclass(frozen=True, slots=True)
 class Checked(Input):
-    """The node's verdict on a proposed block."""
+    """The node's verdict on whether a proposed block is valid."""
 
     view: int
     block: bytes
@@ -240,7 +240,7 @@ class Send(Effect):
 
 @dataclass(frozen=True, slots=True)
 class WantCertificates(Effect):
-    """Ask peers (all, or those that seem ahead) for the certificates of these views."""
+    """Ask all peers, or those that seem to be ahead, for the certificates of these views."""
 
     from_view: int
     to_view: int
@@ -358,7 +358,7 @@ class HeadMoved(Effect):
 
 @dataclass(frozen=True, slots=True)
 class WantBranch(Effect):
-    """The ancestors of a block are not known: fetch them from ``sender`` (a node key), from ``block`` downwards."""
+    """Fetch ``block`` and its unknown ancestors, newest first, from ``sender`` (a node key)."""
 
     block: bytes
     sender: bytes
@@ -380,7 +380,7 @@ class Work(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Evidence(Effect):
-    """Two signed statements of one key that contradict each other, in the form of ``chain/evidence.py``.
+    """Evidence of equivocation: two conflicting signed messages of one key, in the format of ``chain/evidence.py``.
 
     The node makes a report of it for the ledger. ``kind``, ``first`` and ``second`` are those of the evidence there.
     """

@@ -1,4 +1,5 @@
-"""Blocks that cannot be judged yet, because an ancestor is missing or not executed: bounded by bytes, and per sender.
+"""Blocks that cannot be validated yet, because an ancestor is missing or not executed: bounded by bytes, and per
+sender.
 
 Anybody can seal blocks that lead nowhere. So each sender has a share, and a sender that exceeds it loses its highest
 block: what lies lowest links up first, and what is dropped can be had again. When all is full the sender who holds

@@ -24,7 +24,9 @@ _MAX_BYTES: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """``slot`` is -1 where nothing was sealed yet. ``block`` is the sealed one; ``lock`` a justified block."""
+    """A producer's promise. ``slot`` and ``block`` are its last seal (slot -1: none), and ``lock`` a justified
+    block.
+    """
 
     slot: int = -1
     confirmed_to: int = 0

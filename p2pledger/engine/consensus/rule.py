@@ -72,7 +72,7 @@ def with_depths(tree: Iterable[Header]) -> Iterator[tuple[int, Header]]:
 
 
 class Rule(Protocol):
-    """One way to win a slot. All methods are pure; ``standing`` is always the rule's own kind."""
+    """A rule for choosing block producers. All methods are pure, and ``standing`` is always of the rule's own type."""
 
     slotted: bool
     """Whether views are slots of the clock. Otherwise they are heights."""
@@ -82,11 +82,11 @@ class Rule(Protocol):
     """Whether block production pauses while there is no work."""
 
     def form(self, header: Header) -> str | None:
-        """The reason why the proof of a header cannot be right whatever the state is, or None."""
+        """Return why a header's proof is malformed regardless of the state, or None."""
         ...
 
     def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
-        """The weight of a block on an executed parent, or the reason why it may not stand there."""
+        """Return the weight of a block on an executed parent, or the reason why it is invalid there."""
         ...
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
@@ -110,7 +110,9 @@ class Rule(Protocol):
         ...
 
     def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
-        """What to remember of a block when it becomes final. ``before`` is the standing at its parent, if known."""
+        """Return the data to keep for a block that becomes final. ``before`` is the standing at its parent, if
+        known.
+        """
         ...
 
     def usual_weight(self, note: object) -> int | None:
@@ -118,7 +120,7 @@ class Rule(Protocol):
         ...
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
-        """The weight of a chain that leaves ours above ``past[0]``, told from its headers alone.
+        """Return the weight of a chain that forks from ours after ``past[0]``, from its headers alone.
 
         The states on it are not known here, so a rule counts only what no small minority can make up. ``past`` is our
         own chain from there up to its head, and ``standing`` the one at that head.

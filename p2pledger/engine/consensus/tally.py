@@ -94,7 +94,7 @@ class _Slot:
 
 
 class Tally:
-    """All votes of one view. Bounded: three slots for each validator."""
+    """All votes of one view. It holds at most three for each validator."""
 
     __slots__ = ("_accused", "_block", "_certificates", "_is_split", "_network_id", "_slots", "_validators", "_weights")
 
@@ -178,7 +178,7 @@ class Tally:
             self._is_split = True
 
     def _contradiction(self, slot: _Slot) -> list[Effect]:
-        """Evidence, if this signer says otherwise in another slot or in a certificate."""
+        """Return evidence if this signer has cast a conflicting vote, stored here or contained in a certificate."""
         vote = slot.vote
         found: list[Effect] = []
         for kind in _EXCLUDED[vote.kind]:
@@ -237,11 +237,13 @@ class Tally:
         return found
 
     def weight(self, kind: VoteKind, block: bytes) -> int:
-        """The weight of the stored votes for this, checked or not."""
+        """Return the weight of the stored votes for this kind and block, verified or not."""
         return self._weights.get((kind, block), 0)
 
     def checked_weight(self, kind: VoteKind, block: bytes, enough: int) -> tuple[int, list[Effect]]:
-        """The weight of good votes for this; below ``enough`` nothing is checked and the answer is 0."""
+        """Return the weight of the valid votes for this kind and block. Below ``enough`` it checks none and returns
+        0.
+        """
         if self.weight(kind, block) < enough:
             return 0, []
         found = self._check(self._of(kind, block))

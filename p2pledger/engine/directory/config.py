@@ -241,7 +241,7 @@ def _from_hex(text: str) -> bytes:
 
 
 def write_config(config: ServerConfig) -> None:
-    """Write config.json, whole or not at all. BadConfiguration for settings that make no sense."""
+    """Write config.json atomically. Raises BadConfiguration for invalid settings."""
     config.check()
     values: dict[str, Any] = {
         "schema": _SCHEMA,
@@ -347,7 +347,7 @@ def manifest_text(path: Path) -> str:
 
 
 def peers_of(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...]:
-    """From {key: [host, port]}. BadConfiguration otherwise."""
+    """Parse {key: [host, port]}. Raises BadConfiguration for other input."""
     peers = []
     for key, place in values.items():
         match place:
@@ -359,7 +359,7 @@ def peers_of(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...
 
 
 def _seeds_of(values: list[Any], *, where: str) -> tuple[tuple[str, int], ...]:
-    """From [[host, port], ...]. BadConfiguration otherwise."""
+    """Parse [[host, port], ...]. Raises BadConfiguration for other input."""
     seeds = []
     for place in values:
         match place:

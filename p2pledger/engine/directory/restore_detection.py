@@ -44,7 +44,7 @@ _BTIME: Final = slice(80, 92)
 
 
 def _birth_time(path: Path) -> bytes:
-    """Empty if the system does not know it."""
+    """Return a file's creation time; empty if the system does not record it."""
     import ctypes  # Slow to import, and a client seldom needs it.
 
     statx, result = getattr(ctypes.CDLL(None), "statx", None), ctypes.create_string_buffer(_STATX_BYTES)

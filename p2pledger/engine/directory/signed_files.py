@@ -101,7 +101,7 @@ def approvals_of(values: Any) -> tuple[tuple[bytes, bytes], ...]:
 
 
 def bytes_of(text: Any, width: int) -> bytes:
-    """ValueError unless these are ``width`` bytes in hexadecimal."""
+    """Parse ``width`` bytes from hexadecimal, or raise ValueError."""
     if not isinstance(text, str) or not re.fullmatch(f"[0-9a-fA-F]{{{2 * width}}}", text):
         raise ValueError(f"{str(text)[:80]!r} is not {width} bytes in hexadecimal")
     return bytes.fromhex(text)

@@ -1,4 +1,4 @@
-"""The books as one transaction sees them: reads go through to the state below, writes stay in a journal.
+"""A transaction's view of the state: reads go through to the state, and writes are buffered in a journal.
 
 Nothing reaches the state before ``post``: a transaction that fails is forgotten by dropping its books, which is how
 "all operations succeed, or nothing changes" holds without any undoing. One pair of books serves one transaction.
@@ -164,7 +164,7 @@ def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
 
 
 def _checked(table: Table, key: bytes) -> bytes:
-    """A wrong key is the fault of a rule. It must not reach a core, whose errors stop the node."""
+    """Validate a key. A wrong one is a rule's bug, and must not reach a core, whose errors stop the node."""
     if len(key) != KEY_WIDTHS[table]:
         raise ValueError(f"a key of {table.name} has {KEY_WIDTHS[table]} bytes, not {len(key)}")
     return key
@@ -388,7 +388,7 @@ class Books:
         self.put(ValidatorsRow, validators_key(epoch), row)
 
     def validators_in_force(self, epoch: int) -> Validators:
-        """As ``validators_in_force``; of what this transaction has set, only the row of the epoch itself counts."""
+        """Like ``validators_in_force``. Of this transaction's own writes, only the row of this very epoch counts."""
         row = self.seats(epoch)
         return validators_in_force(self._state, epoch) if row is None else row.validators(epoch)
 

@@ -120,7 +120,7 @@ class Turn:
 
     @classmethod
     def of(cls, values: object) -> Turn:
-        """PeerFault ``malformed``."""
+        """Build the proof from decoded values. Raises PeerFault ``malformed``."""
         fields = Fields(values, what="turn", count=3)
         return cls(
             fields.binary("proof", most=proofs.MAX_PROOF_BYTES),

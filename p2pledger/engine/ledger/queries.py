@@ -1,4 +1,4 @@
-"""Reading a version of the state, for people and clients. A version never changes: read it from any thread.
+"""Read-only queries on a version of the state. A version never changes, so any thread may read it.
 
 Everything comes out in the order of the keys, so two nodes with the same root answer alike. Where a table can be long
 there is ``after`` and ``limit``: ask again with the last key of the answer for the next page.
@@ -92,7 +92,7 @@ class LockLine:
 def rows(
     version: Readable, table: Table, prefix: bytes = b"", after: bytes | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """All rows of a table below a prefix and behind ``after``, as stored, in key order; taken page by page."""
+    """Yield a table's stored rows with a prefix and after ``after``, in key order, reading page by page."""
     while True:
         page = version.scan(table, prefix, after, _PAGE)
         yield from page
@@ -138,7 +138,7 @@ def registers(version: Readable) -> Iterator[tuple[bytes, Register]]:
 
 
 def parameters_of(version: Readable) -> Parameters:
-    """The parameters as they stand in the state; a parameter that is missing there is a broken state."""
+    """Return the parameters in the state. A missing one means that the state is broken, unless it is optional."""
     values = []
     for number, name in enumerate(Parameters.__dataclass_fields__, 1):
         row = version.get(Table.PARAMETERS, parameter_key(number))

@@ -1,4 +1,4 @@
-"""Receipts: what became of a transaction, one for each (docs/reference/protocol/transactions.md)."""
+"""Receipts: the outcome of each transaction (docs/reference/protocol/transactions.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""By which rules version a block is executed, and the rule that puts a later one into force.
+"""Determines the rules version of each block, and has the rule that activates a later version.
 
 A version comes into force with the first block of an epoch, and stays until a greater one does:
 

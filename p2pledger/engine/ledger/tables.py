@@ -261,7 +261,7 @@ def asset_of(key: bytes) -> bytes:
 
 
 def fields_of(row: bytes, what: str, count: int, version: int = 1) -> tuple[Value, ...]:
-    """The ``count`` fields of a row behind its version. AssertionError where the state is broken."""
+    """Return the ``count`` fields that follow a row's version. Raises BrokenState if the row is invalid."""
     values = _values_of(row, what)
     if len(values) != count + 1:
         raise BrokenState(f"the state is broken: a row of {what} has {len(values)} fields")
@@ -323,7 +323,7 @@ class TableRow(Formed):
 
     @classmethod
     def decode(cls, row: bytes) -> Self:
-        """The row that is stored so. AssertionError where the state is broken."""
+        """Decode a stored row. Raises AssertionError if the state is broken."""
         raise NotImplementedError
 
 
@@ -511,7 +511,7 @@ class ValidatorsRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class ReplayRow:
-    """REPLAY: what became of a transaction that executed with authority: at which height, and its receipt.
+    """REPLAY: the height and the receipt of a transaction that was authorised and executed.
 
     ``rule`` names what refused it, where a rule of the market did; such a row has version 2, others version 1.
     A row with the ``runs`` of programs has version 3.
@@ -611,7 +611,7 @@ class EvidenceRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class FinalityRow(TableRow):
-    """FINALITY: how many blocks must stand above one before the holders of an asset rely on it."""
+    """FINALITY: the confirmation depth that an asset's holders require before they rely on a block."""
 
     table: ClassVar[Table] = Table.FINALITY
 

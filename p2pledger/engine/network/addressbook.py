@@ -116,7 +116,7 @@ class Endpoint:
 
     @property
     def reach(self) -> int:
-        """0 this machine, 1 a network that the internet does not reach, 2 the internet.
+        """The address's scope: 0 for this machine, 1 for a private network, 2 for the internet.
 
         Not private does not mean internet: providers share 100.64.0.0/10 among their customers (RFC 6598).
         """
@@ -132,7 +132,7 @@ class Endpoint:
 
 @dataclass(slots=True)
 class Entry:
-    """What is known of an endpoint. ``key`` is the node key that was met there; empty if nobody was met yet."""
+    """The record of one endpoint. ``key`` is the node key from its last handshake; empty if there was none."""
 
     endpoint: Endpoint
     source: Endpoint
@@ -169,7 +169,7 @@ _Table = dict[int, dict[int, Endpoint]]
 
 
 class AddressBook:
-    """``secret``: 32 bytes that nobody else knows, the same as long as the book lives."""
+    """The known addresses. ``secret`` is 32 private bytes that stay the same for the life of the book."""
 
     def __init__(self, secret: bytes) -> None:
         if len(secret) != 32:
@@ -406,7 +406,9 @@ class AddressBook:
 
     @classmethod
     def decode(cls, data: bytes) -> AddressBook:
-        """PeerFault ``malformed`` unless it is what ``encode`` wrote: the shell begins a new book then."""
+        """Decode the output of ``encode``. Raises PeerFault ``malformed`` otherwise, and the shell starts a new
+        book.
+        """
         values = decode(data, limit_bytes=_MOST_BYTES, what="address book")
         fields = Fields(values, what="address book", count=5, version=_VERSION)
         book = cls(fields.binary("secret", 32))

@@ -59,7 +59,7 @@ class Admission:
         return self._profile == "public"
 
     def judge(self, identity: Identity) -> tuple[str, str] | None:
-        """None if this identity is welcome, else the code and the sentence of a refusal."""
+        """Return None if this identity is admitted, else the code and the message of the refusal."""
         refusal = self._refusal(identity)
         if refusal is not None:
             self._refused.pop(identity.node_key, None)

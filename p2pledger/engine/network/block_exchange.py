@@ -39,7 +39,7 @@ class Host(Protocol):
 
     @property
     def is_relaying(self) -> bool:
-        """Whether there are not sessions with all nodes, so that the others are reached through the neighbours."""
+        """Whether this node lacks sessions with some nodes, and so reaches them through its neighbours."""
         ...
 
     def send(self, session: PeerSession, message: Message, *, bulk: bool = False) -> None: ...
@@ -83,7 +83,7 @@ class Talk(Protocol):
         ...
 
     def show(self, session: PeerSession, block: Block) -> None:
-        """A single block has come."""
+        """Handle a single received block."""
         ...
 
     @property
@@ -96,7 +96,7 @@ class Talk(Protocol):
         ...
 
     def ask(self) -> None:
-        """Ask for what is missing, and for the next piece of the chain while somebody is ahead."""
+        """Request missing blocks, and the next piece of the chain while a peer is ahead."""
         ...
 
     def timers_ms(self) -> Iterator[int | None]:
@@ -109,7 +109,7 @@ class Talk(Protocol):
 
     @property
     def given_up(self) -> int:
-        """Blocks and branches that were wanted and are not any more, because nobody has sent them."""
+        """The number of blocks and branches that were abandoned because no peer sent them."""
         ...
 
     def obey(self, effect: consensus.Effect | Effect) -> None:

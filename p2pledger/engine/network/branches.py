@@ -1,4 +1,4 @@
-"""Fetching a branch: a block whose ancestors are not known, and they, back to one that is.
+"""Fetches a branch: a block with unknown ancestors, and those ancestors back to a known block.
 
 A branch comes from above, newest first, in pieces; each block in it is named by the one before, so nobody can slip in
 another. It is only of use from its lowest block upwards, and so it is gathered whole before any of it is validated. One
@@ -38,14 +38,14 @@ class _Download:
 
 
 class Branches:
-    """The branches that are being fetched, by peer. Pure: it says what to ask; the peer asks."""
+    """The branch downloads, by peer. It does no I/O: it returns the requests for the peer to send."""
 
     def __init__(self) -> None:
         self._downloads: dict[bytes, _Download] = {}
         self._overdue: dict[bytes, _Download] = {}
         """By peer, the last download that timed out. A slow peer may still complete it."""
         self._asked: dict[bytes, list[bytes]] = {}
-        """By peer, what it was asked for, oldest first."""
+        """By peer, the blocks that were requested from it, oldest first."""
         self.given_up = 0
         """Branches that were too long, or that did not come."""
 

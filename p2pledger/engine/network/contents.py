@@ -33,7 +33,7 @@ _PAGE_BYTES: Final = 524_288
 _LINE_BYTES: Final = 64
 """The size of an entry without its transaction."""
 _BYTES_A_US: Final = 2
-"""How fast transactions are looked at, for a guess of what an answer costs."""
+"""The bytes of transactions scanned per microsecond, for estimating an answer's cost."""
 
 
 def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], TransactionsAnswer], int]:

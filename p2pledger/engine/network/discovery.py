@@ -66,11 +66,11 @@ class Known:
     """What discovery remembers of one session."""
 
     endpoint: Endpoint | None
-    """Where the other end listens, as far as that is known."""
+    """The other end's listening address, if known."""
     is_dialled: bool
     is_seed: bool
     remote: Endpoint | None
-    """The other end of the connection; of a caller its port says nothing."""
+    """The connection's remote address. For an inbound session its port is meaningless."""
     ask_at_ms: int
     asked_ms: int = -1
     ask_after_ms: int = _FIRST_ASK_MS
@@ -83,7 +83,7 @@ class Discovery:
     def __init__(
         self, book: AddressBook, *, seeds: Iterable[BlockContext] = (), degree: int, port: int = 0, bans: bool = True
     ) -> None:
-        """``port``: where this node listens, told to those whom it asks; 0 keeps it to itself."""
+        """``port`` is this node's listening port, which it sends with address requests; 0 keeps it private."""
         self.book = book
         self.port = port
         self._degree = degree

@@ -57,9 +57,9 @@ DISPERSING_WIRE_VERSION: Final = 3
 _MIN_RELAYS: Final = 6
 _MIN_BATCH_BYTES: Final = 4_096
 _MAX_DIRECT_BYTES: Final = 262_144
-"""Up to this many bytes, the copies of all own pending batches are no load worth another message delay."""
+"""While the copies of all own pending batches total at most this, sending them whole beats an extra message delay."""
 _MAX_DIRECT_FACTOR: Final = 3
-"""Nor are they up to this multiple of all makers' pending batches: then the makers share the load already."""
+"""Batches also go whole up to this multiple of all makers' pending batches, since the makers then share the load."""
 _COPIES_BYTES: Final = 262_144
 """The copies of one piece together: 21 ms at 100 Mbit/s. Smaller pieces would arrive sooner, but cost more CPU time."""
 _MAX_PIECES: Final = 8
@@ -198,7 +198,9 @@ class Dispersal:
         return True
 
     def _choose_relays(self, able: list[bytes], count: int) -> list[bytes]:
-        """Rotate over those that are not suspended. Half always serve: if more fail, the fault lies elsewhere."""
+        """Choose relays in rotation, skipping suspended ones. Half always serve: if more fail, the fault is
+        elsewhere.
+        """
         if self._suspensions:
             until_ms = {key: self._suspensions.get(key, _NEVER_SUSPENDED).until_ms for key in able}
             bound_ms = max(self._host.now_ms, sorted(until_ms.values())[len(able) // 2])
@@ -207,7 +209,9 @@ class Dispersal:
         return [able[turn % len(able)] for turn in range(self._turn - count, self._turn)]
 
     def _serve(self, session: PeerSession, request: WantPieces) -> None:
-        """A batch that is too old gets no answer, and the asker fetches it whole."""
+        """Answer a request for pieces. If the batch is too old there is no answer, and the requester fetches it
+        whole.
+        """
         sent, validators = self._sent.get(request.id), self._node.validators
         if not self._host.may_ask(session, len(request.indexes)) or sent is None:
             return
@@ -289,7 +293,7 @@ class Dispersal:
                 self._release(assembly.maker.key)
 
     def _keep_early(self, session: PeerSession, piece: Piece) -> None:
-        """The piece has overtaken its head, or is a late copy. If it is evicted too soon, it is requested again."""
+        """Keep a piece that has no head yet, or is a late copy. If it is evicted too soon, it is requested again."""
         if self._is_validator(session.key):
             early = self._early.setdefault(session.key, {})
             early[piece.id, piece.index] = piece.data

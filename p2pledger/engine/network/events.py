@@ -14,7 +14,7 @@ VALIDATOR, OBSERVER, CLIENT = 0, 1, 2
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who is at the other end of a session, as proved by its handshake."""
+    """The identity of a session's other end, as proved by its handshake."""
 
     node_key: bytes
     role: int
@@ -57,7 +57,7 @@ class SessionClosed(Event):
 
 @dataclass(frozen=True, slots=True)
 class DialFailed(Event):
-    """A ``Dial`` led to no session. ``key`` is the node key that was met all the same; empty if none was."""
+    """A ``Dial`` failed. ``key`` is the other end's node key if it was proved before the failure, else empty."""
 
     host: str
     port: int

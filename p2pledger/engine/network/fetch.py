@@ -38,13 +38,13 @@ class _Wanted:
     due_ms: int = 0
     turn: int = 0
     round: int = 0
-    """How often everybody has been asked in vain."""
+    """The number of times that all peers were asked without success."""
     rested: int = 0
     """The attempt before which the last pause was made."""
 
 
 class Fetcher:
-    """The wanted items of one kind. Pure: it says whom to ask; the peer asks."""
+    """The wanted items of one kind. It does no I/O: it returns the requests for the peer to send."""
 
     def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
         """An item that fails ``is_needed`` is forgotten once everybody has been asked for it in vain."""
@@ -61,7 +61,7 @@ class Fetcher:
 
     @property
     def next_due_ms(self) -> int | None:
-        """When the next silence is to be noticed."""
+        """The time of the next request timeout."""
         return min((wanted.due_ms for wanted in self._wanted.values()), default=None)
 
     def want(

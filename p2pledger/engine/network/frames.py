@@ -28,7 +28,7 @@ def frame(payload: bytes) -> bytes:
 
 
 class FrameReader:
-    """Bytes in by ``feed``, payloads out by ``next_payload``, one at a time; ``payloads`` does both for many.
+    """Splits a byte stream into payloads: ``feed`` adds bytes, ``next_payload`` takes one, ``payloads`` does both.
 
     ``limit_bytes`` applies to the next payload that is asked for: the handshake raises it when it is done, although
     the first large frame may have come in the same read as its last small one.

@@ -65,7 +65,9 @@ class Freshness:
         self.confirmed_ms: float = -inf
         """The newest time as of which a quorum has confirmed this node."""
         self.unopposed_ms: float = -inf
-        """The same for enough witnesses that the others are no quorum. It holds unless one of them lies."""
+        """The newest time as of which enough witnesses have confirmed this node that the rest are no quorum. It holds
+        unless one of them lies.
+        """
         self.due_ms: int | None = None
         self._levels: dict[bytes, int] = {}
         """By witness, the newest time as of which it has confirmed this node."""
@@ -109,7 +111,7 @@ class Freshness:
         return now_ms - self._trying_since_ms if self._is_trying(now_ms) else 0
 
     def _is_trying(self, now_ms: int) -> bool:
-        """False after a pause: the time without probes was no failure."""
+        """Return whether the node has been probing lately. A pause without probes does not count as a failure."""
         return self.confirmed_ms < self._trying_since_ms and now_ms - self._probed_ms <= 2 * _MAX_RETRY_MS
 
     def _heard(self) -> dict[bytes, int]:
@@ -229,7 +231,7 @@ class Freshness:
         self._claims.pop(key, None)
 
     def _note(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
-        """The oldest claim is kept too: under load a node may never reach the newest one before the next comes."""
+        """Record a sender's claim. Its oldest is kept too: under load a node may never reach the newest in time."""
         earlier = [claim for claim in self._claims.get(sender, ())[:1] if claim[0] < height]
         self._claims[sender] = [*earlier, (height, times)]
         self._count()

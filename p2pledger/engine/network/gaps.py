@@ -1,4 +1,4 @@
-"""What a node does about parts of the past that do not come by themselves.
+"""Handles history that a node cannot get by ordinary sync: pruned blocks and missing validator-set proofs.
 
 * **Blocks.** A node that is behind and gets no further asks its peers from which height on they keep blocks. Those that
   have pruned the next block are not asked for it again. If all have, the node says so, and stops with
@@ -29,15 +29,15 @@ __all__ = ["Gaps"]
 
 _LOOK_MS: Final = 1_000
 _LOOKS_TO_STOP: Final = 8
-"""Looks in a row that find the next block pruned everywhere. An archive has that long to connect."""
+"""Consecutive checks that must find the next block pruned everywhere. An archive has that long to connect."""
 _LOOKS_TO_REPEAT: Final = 60
-"""Looks after which a node that does not stop says it again."""
+"""The checks after which a node that keeps running repeats the warning."""
 _STORAGE: Final = 1
 """The request number of the query ``storage``. That of ``turns`` is the epoch, which is 2 or more."""
 
 
 class Gaps:
-    """Looks once a second while something is missing, and rests otherwise."""
+    """Checks once a second while something is missing, and is idle otherwise."""
 
     def __init__(self, host: Host, talk: Talk) -> None:
         self._host, self._node, self._talk = host, host.node, talk

@@ -59,7 +59,7 @@ _MAX_SENTENCE_BYTES: Final = 512
 _CODE: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 
 Admission = Callable[[Identity], tuple[str, str] | None]
-"""None for welcome, else the code and the sentence of a refusal. Called once the signature holds."""
+"""Returns None to admit a peer, else the code and message of a refusal. It is called after the signature check."""
 
 
 class Refused(P2PLedgerError):
@@ -202,7 +202,7 @@ class Handshake:
         unix_ms: int | None = None,
         session_key: tuple[Keypair, Delegation] | None = None,
     ) -> None:
-        """``expected_key`` is the node key of the one who was called, where there is one.
+        """``expected_key`` is the node key that a dialled peer must have, if known.
 
         Where both ends understand delegations, ``unix_ms`` is the present time, and ``session_key`` signs for this end.
         """

@@ -1,4 +1,4 @@
-"""Nodes that follow the heaviest chain: blocks are shown around, and nothing proves a height but the blocks themselves.
+"""Block exchange in the chain family: blocks are announced, and only the blocks themselves prove a height.
 
 * A block is **announced** by its producer, and by everybody whose head it becomes, to those who may not know it. Its
   engine validates it, even if it was received and dropped before.
@@ -10,8 +10,8 @@
   block is validated as if it had been announced.
 * A node that starts **looks around** before it makes blocks, or it might make a chain alone.
 
-Clocks differ and memories are short, so a single bad block is no reason to part; who goes on is sent away
-(``peer_scores.py``).
+Clocks differ and memories are short, so a single bad block is no reason to part; a peer that keeps sending them is
+disconnected (``peer_scores.py``).
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class HeaviestTalk(Talk):
         self._branches = Branches()
         self._sync = Sync(is_proved=False)
         self._produce_at_ms: int | None = None
-        """When this node begins to make blocks in any case."""
+        """The deadline at which this node starts producing blocks even without word from its peers."""
 
     # --- messages -------------------------------------------------------------------------------------------------
 
@@ -119,7 +119,7 @@ class HeaviestTalk(Talk):
             self._tell(consensus.BranchArrived(tuple(blocks), session.key))
 
     def _is_known(self, block_id: bytes) -> bool:
-        """No archive holds the genesis block, but a rival chain may begin on it."""
+        """Return whether a block is known. The genesis counts: no archive holds it, but a rival may fork from it."""
         return self._node.knows(block_id) or block_id == self._genesis_id
 
     def _want_branch(self, session: PeerSession, block_id: bytes) -> None:
@@ -128,7 +128,7 @@ class HeaviestTalk(Talk):
             self._host.send(session, WantBranch(asked, BRANCH_BLOCKS))
 
     def _is_far_ahead(self, session: PeerSession) -> bool:
-        """Whether a branch of this peer would be too long: the chain comes in pieces from below first."""
+        """Return whether this peer is too far ahead for a branch, so that the chain must first be synced from below."""
         return session.final_height > self.own_height + FAR_BEHIND
 
     # --- pieces of the chain, from below --------------------------------------------------------------------------

@@ -96,7 +96,7 @@ class LastVotes:
                 return
 
     def _is_missing(self, vote: Vote) -> bool:
-        """Votes below the final block's view are not loaded, and are known only by the highest view."""
+        """Return whether the vote log lacks this vote. Below the final block's view only its highest view is known."""
         is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged
         return not is_logged and (vote.view > self._voted_view or vote.view > self._final_view)
 

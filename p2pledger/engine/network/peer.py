@@ -219,7 +219,7 @@ class Peer:
             application=application,
         )
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
-        """The final height, the root of the members and the epoch, when the sessions were last looked at."""
+        """The final height, the members' root and the epoch at the last review of the sessions."""
         self._reading_rights: tuple[int | bytes, ...] = ()
         """The epoch and the root of the rights to read, when the sessions of nodes were last looked at."""
         self._refused_questions = 0
@@ -269,12 +269,12 @@ class Peer:
 
     @property
     def catching_up(self) -> bool:
-        """Whether connected nodes have told, credibly, of a greater final height than this node's."""
+        """Whether connected nodes have credibly reported a greater final height than this node's."""
         return self._talk.own_height < self._talk.believed_height()
 
     @property
     def believed_height(self) -> int:
-        """The final height of which connected nodes have told, credibly."""
+        """The greatest final height that connected nodes have credibly reported."""
         return self._talk.believed_height()
 
     @property
@@ -287,7 +287,7 @@ class Peer:
         return key in self.nodes or self._admission.has_refused(key)
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
-        """None if this identity is welcome, else a code and a sentence for *refuse*."""
+        """Return None if this identity is admitted, else the code and the message for *refuse*."""
         if identity.role == OBSERVER and self.is_introduced(identity.node_key):
             return None
         refusal = self._admission.judge(identity)
@@ -401,7 +401,7 @@ class Peer:
     # --- sessions -------------------------------------------------------------------------------------------------
 
     def _review_sessions(self) -> None:
-        """Ends the sessions of those whom a vote, a recovery or the closing of the network has shut out."""
+        """End the sessions of parties that a vote, a key recovery or the closing of the network has excluded."""
         if self._reviewed[0] == self.final_height:
             return
         for key in sorted(key for key in self._introduced if not self.is_introduced(key)):
@@ -464,7 +464,7 @@ class Peer:
 
     @property
     def is_relaying(self) -> bool:
-        """Whether there are not sessions with all nodes, so that the others are reached through the neighbours."""
+        """Whether this node lacks sessions with some nodes, and so reaches them through its neighbours."""
         return self._relay is not None
 
     def standing(self) -> Status:
@@ -845,7 +845,7 @@ class Peer:
 
 
 def _parts(told: TellFinal | Tell) -> Iterator[tuple[bytes, bytes, Rules]]:
-    """Ids, codes and rules, cut to what fits a message."""
+    """Split ids, codes and rules into parts that each fit one message."""
     for at in range(0, len(told.codes) // 4, _TOLD_PER_MESSAGE):
         end = at + _TOLD_PER_MESSAGE
         rules = tuple((index - at, rule) for index, rule in told.rules if at <= index < end)

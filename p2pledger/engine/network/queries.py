@@ -85,9 +85,9 @@ class NodeStatus:
     forks: int
     """Reorganisations since the node started."""
     given_up: int
-    """Batches, blocks and branches that were wanted and are not any more, because nobody sent them."""
+    """The number of batches, blocks and branches that were abandoned because no peer sent them."""
     questions_refused: int
-    """Questions of other nodes that exceeded their share."""
+    """The number of other nodes' requests that exceeded their rate limits."""
     offences: int
 
     def answer(self) -> answers.NodeStatus:
@@ -271,7 +271,7 @@ def _row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
 
 
 def _proofs(node: Node, fields: Fields, reader: Access) -> answers.ProofsAnswer:
-    """Proofs of several rows under one certified root: what a single ``row`` at a time cannot promise."""
+    """Return proofs of several rows under one certified root, which separate ``row`` queries cannot guarantee."""
     wanted = []
     for item in fields.array("rows", most=_MAX_PROOFS):
         wanted.append(_place(Fields(item, what="row to prove", count=2), reader))

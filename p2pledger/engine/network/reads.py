@@ -1,4 +1,4 @@
-"""Keeps a node from passing an old state off as the present one.
+"""Prevents a node from presenting a stale state as the current one.
 
 A query about the present is answered at once while the node is current (``freshness.py``). Otherwise it waits up to
 ``WAIT_MS`` for a confirmation, and is then answered with a mark. A client of wire version 1 cannot read a mark, so it
@@ -25,7 +25,7 @@ from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, STALE, Stal
 WAIT_MS: Final = 2_000
 _MAX_WAITING_BYTES: Final = 4 * 1_048_576
 _QUERY_BYTES: Final = 512
-"""What a waiting query counts beside its frame."""
+"""The bytes charged for a waiting query in addition to its frame."""
 
 Finish: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
 """Adds the mark to an answer."""

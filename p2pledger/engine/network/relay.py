@@ -1,4 +1,4 @@
-"""Payloads spread from one node to all: pushed along a mesh, announced beside it, in pieces where they are large.
+"""The gossip relay: payloads are pushed along a mesh and announced to other neighbours, in pieces if they are large.
 
 Theory. Where everybody has a session with everybody, a payload is pushed once to each, and that is the least there can
 be. Where sessions are fewer, somebody must pass it on, and then a node hears the same thing from several sides. What
@@ -16,7 +16,8 @@ keeps that cheap (the ideas are those of gossipsub 1.1 and 1.2, Vyzovitis et al.
 The mesh. A node links with some ``degree`` of its neighbours: below two thirds of it it asks further ones, above twice
 as many it lets some go, the worst first, but never so that fewer than a third are sessions that it dialled itself
 (whoever dials a node in masses must not own its mesh). A neighbour's *score* grows with what it was the first to bring,
-falls with promises that it did not keep, and fades. Who sends a piece that does not fit its hash is disconnected.
+falls with promises that it did not keep, and fades. A neighbour that sends a piece that does not fit its hash is
+disconnected.
 
 Everything is bounded: ids that were seen, payloads that are kept to be passed on, payloads under way, questions
 answered. What is refused for want of room is counted. Pure: ``now_ms`` comes in, messages to send are taken from
@@ -70,7 +71,7 @@ _PATIENCE_MS: Final = 1_000
 _MOST_TRIES: Final = 8
 _BACKOFF_MS: Final = 10_000
 _ANNOUNCED_AT: Final = 2
-"""Heartbeats at which a new payload is announced: at the first one an answer may be dropped, too."""
+"""The number of heartbeats at which a new payload is announced, since the first answer may be dropped too."""
 _MOST_SCORE: Final = 100
 _BROKEN_PROMISE: Final = 5
 _BAD_PAYLOAD: Final = 10
@@ -115,16 +116,16 @@ class RelayCounters:
 
 @dataclass(slots=True)
 class Neighbour:
-    """What is known of the node at the other end of a session."""
+    """The relay's record of one neighbour."""
 
     is_dialled: bool
     is_linked: bool = False
     """Whether payloads are pushed over this session, in both directions."""
     score: int = 0
     not_before_ms: int = 0
-    """Until then it is not asked for a link again."""
+    """The earliest time at which it may be asked to join the mesh again."""
     owes: int = 0
-    """Payloads that it announced, that it was asked for, and that did not come yet."""
+    """The number of payloads that it announced and was asked for, but has not delivered yet."""
     allowance: Allowance = field(default_factory=Allowance)
     known: dict[bytes, None] = field(default_factory=dict)
 

@@ -1,4 +1,4 @@
-"""What a peer remembers of one session."""
+"""A peer's record of one session."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class PeerSession:
     head_height: int = 0
     head: bytes = ZERO_HASH
     has_spoken: bool = False
-    """Whether it has claimed anything yet."""
+    """Whether the other end has reported its position yet."""
     allowance: Allowance = field(default_factory=Allowance)
     _known: dict[bytes, None] = field(default_factory=dict)
     first_height: int = 1

@@ -1,4 +1,4 @@
-"""A model of what a link does to a stream of bytes. Pure: times come in, times go out, and nothing is ever lost.
+"""A model of a link's effect on a byte stream. It is pure: it computes arrival times, and never drops data.
 
 A node has one *uplink*. Whatever it sends, to whomever, leaves through it, one byte after the other; while it is busy,
 the next bytes wait. Behind it lies a *link* for each session, which takes its time:
@@ -35,12 +35,12 @@ __all__ = ["INITIAL_WINDOW_BYTES", "SEGMENT_BYTES", "TURN_BYTES", "UNSHAPED", "C
            "Uplink"]  # fmt: skip
 
 SEGMENT_BYTES: Final = 1_448
-"""What one packet of an Ethernet carries of a TCP stream with time stamps."""
+"""The TCP payload of one Ethernet packet, with timestamps enabled."""
 INITIAL_WINDOW_BYTES: Final = 10 * SEGMENT_BYTES
 TURN_BYTES: Final = 65_536
 """Bytes of one turn of sessions that share an uplink, where the sender can wait (``transport/session.py``)."""
 _LARGEST_WINDOW_BYTES: Final = 4 * 1_048_576
-"""About what a kernel sets aside for a connection."""
+"""The approximate size of a kernel's buffer for one connection."""
 _TELLING_PACKETS: Final = 3
 """The number of packets after a lost one that trigger a fast retransmit."""
 _TIMER_US: Final = 200_000
@@ -95,7 +95,7 @@ class Uplink:
 
     bytes_per_s: int = 0
     _free_ns: int = 0
-    """In nanoseconds, or the rounding of many small frames would add up."""
+    """When the line becomes free, in nanoseconds, so that the rounding of many small frames does not add up."""
 
     def takes_us(self, size_bytes: int) -> int:
         """How long the line is busy with so many bytes."""
@@ -116,7 +116,7 @@ class Uplink:
 
 @dataclass(slots=True)
 class Link:
-    """One direction of one session. ``send`` with times that never decrease, and obey what it says."""
+    """One direction of one session. Call ``send`` with times that never decrease."""
 
     shape: LinkShape
     uplink: Uplink
@@ -126,7 +126,7 @@ class Link:
     _departure_us: int = 0
     _window_bytes: int = INITIAL_WINDOW_BYTES
     _threshold_bytes: int = _LARGEST_WINDOW_BYTES
-    """Below it the window doubles, above it grows by a packet, each round trip."""
+    """The slow-start threshold. Below it the window doubles each round trip; above it, it grows by one packet."""
     _unconfirmed: deque[tuple[int, int, bool]] = field(default_factory=deque)
     """(when it is acknowledged, bytes, whether the window was in use), in order"""
     _unconfirmed_bytes: int = 0

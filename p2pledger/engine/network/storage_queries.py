@@ -13,7 +13,7 @@ from p2pledger.primitives.responses.storage import MOST_SNAPSHOTS, MOST_TURNS, C
 __all__ = ["CHUNK_US", "chunk_told", "storage_told", "turns_told"]
 
 CHUNK_US: Final = 2_000
-"""What reading a chunk is taken to cost: enough to be done beside the node's main loop."""
+"""The estimated cost of reading a chunk. It is high enough to move the read out of the node's main loop."""
 _PAGE_BYTES: Final = 524_288
 _MOST_NUMBER: Final = 2**62
 

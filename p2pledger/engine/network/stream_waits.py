@@ -20,9 +20,9 @@ from p2pledger.primitives.responses.history import Position
 
 _MAX_WAITING: Final = 16_384
 _MAX_OF_SESSION: Final = 1_024
-"""Further queries are answered at once."""
+"""The most queries of one session that may wait. Further ones are answered at once."""
 _MAX_RELEASED: Final = 8
-"""In one step. A full page takes milliseconds, and the node's votes wait for the end of the step."""
+"""The most queries answered in one step. A full page takes milliseconds, and votes wait for the step's end."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -3,10 +3,11 @@
 There is one outstanding request at a time, and the next one waits for the execution of the answer. Whoever claims a
 greater final height may be asked; a claim is only words, so:
 
-* Under simplex a piece carries its proof. Who does not answer within two seconds is passed over for the next one.
+* Under simplex a piece carries its proof. A peer that does not answer within two seconds is passed over for the next
+  one.
 * In the chain family nothing proves a height but the blocks themselves, each of which is validated as if it had been
-  announced. Who was asked and did not bring the node forward within two seconds is not believed any more, until it
-  claims something anew. A peer that was only silent, as when the node has used up its allowance, renews its claim by
+  announced. A peer that was asked and did not bring the node forward within two seconds is not believed any more, until
+  it claims something anew. A peer that was only silent, as when the node has used up its allowance, renews its claim by
   announcing a block far ahead, or after half a minute, since an idle network announces none. A piece may overlap what
   is known: the next one then begins after it.
 
@@ -34,7 +35,7 @@ SYNC_BLOCKS: Final = 256
 PIECE_BYTES: Final = 768 * 1024
 """Most bytes of blocks in one piece, so that it fits a message."""
 FAR_BEHIND: Final = 64
-"""Heights beyond which blocks are fetched from below, in pieces, and not one by one or as a branch from above."""
+"""The lag in blocks beyond which the chain is synced upwards in pieces, rather than fetched from the tip down."""
 _PATIENCE_MS: Final = 2_000
 """Longest time until an answer comes, or brings the node forward."""
 _RETRY_MS: Final = 30_000
@@ -84,7 +85,7 @@ class Sync:
     _brought_news: bool = False
     """Whether the last piece was long enough for its sender to keep its turn. (Chain family.)"""
     _connects: bool = True
-    """Whether the last piece stands on a known block. A rival's does not, however the own chain grows meanwhile."""
+    """Whether the last piece extends a known block. A rival chain's piece does not, however ours grows meanwhile."""
     _asked_height: int = 0
     _silent: dict[bytes, int] = field(default_factory=dict)
     """The heights that peers had claimed before they failed to send a piece or its batches. (Chain family.)"""

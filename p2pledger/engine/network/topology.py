@@ -149,7 +149,7 @@ class Topology:
         return replace(self, default=replace(self.default, latency_us=0, jitter_us=0), overrides=pairs + said)
 
     def without_bandwidth(self) -> Topology:
-        """The same without a bound of uplinks and of links."""
+        """Return the same topology without bandwidth limits on uplinks and links."""
         return replace(
             self,
             uplink_bytes_per_s=0,
@@ -158,7 +158,7 @@ class Topology:
         )
 
     def manifest(self) -> str:
-        """A network.toml that says the same: ``parse`` gives an equal topology."""
+        """Return the topology as the text of a network.toml, from which ``parse`` gives an equal one."""
         lines = ["[network]", *_written(asdict(self.default))]
         lines.append(f"bandwidth_mbit = {self.uplink_bytes_per_s / 125_000!r}")
         for region in self.regions:
@@ -323,10 +323,10 @@ class Trouble:
     """Faults on top of a manifest: more latency and loss towards some nodes, and another uplink."""
 
     delays_us: Mapping[str, int] = field(default_factory=dict)
-    """name of the other node -> how much longer it is on the way there"""
+    """By node name, the extra delay towards that node."""
     uplink_bytes_per_s: int | None = None
     losses: Mapping[str, float] = field(default_factory=dict)
-    """name of the other node -> the share of packets that are lost on the way there, of those that the link keeps"""
+    """By node name, the extra share of packets lost towards that node, among those that the link does not lose."""
 
 
 @dataclass(slots=True)

@@ -113,7 +113,7 @@ class Timelines:
         self.sizes: dict[bytes, int] = {}
         """id -> bytes"""
         self.batches_of: dict[bytes, tuple[bytes, ...]] = {}
-        """block -> what it names, in the order in which it was told"""
+        """Block -> the batches that it names, in trace order."""
         self.block_of: dict[bytes, bytes] = {}
         """batch -> the first block that any node saw name it"""
         self.made_by: dict[bytes, str] = {}

@@ -1,4 +1,4 @@
-"""Nodes that vote (simplex): proposals and certificates go to everybody, and every height can be proved.
+"""Block exchange under Simplex: proposals and certificates go to everybody, and every height can be proved.
 
 * A block comes as its leader's proposal. One that a certificate names and that did not come is **fetched** from those
   who have signed (``fetch.py``).
@@ -6,10 +6,10 @@
   that the one before is over.
 * A node that is behind asks one peer for a **piece of the chain** after the other (``sync.py``). A piece ends with a
   block for which there is a finalisation, so it does not matter who sends it. It goes no further than into the next
-  epoch: who is that far knows the validators of both, and no others. Nothing more is asked for while final blocks wait
-  for their batches or their execution.
+  epoch: a node at that height knows the validators of both, and no others. Nothing more is asked for while final blocks
+  wait for their batches or their execution.
 
-Everything here is signed, so whoever sends what is not in order is sent away at once.
+Everything here is signed, so a peer that sends anything invalid is disconnected at once.
 """
 
 from __future__ import annotations
@@ -264,7 +264,7 @@ class VotingTalk(Talk):
                 raise AssertionError(f"nobody obeys {effect!r}")
 
     def _mark_vote(self, message: consensus.Proposal | Vote | Certificate) -> None:
-        """A proposal is its proposer's vote."""
+        """Emit the trace mark of this node's vote. A proposal counts as its proposer's vote."""
         vote = message.vote if isinstance(message, consensus.Proposal) else message
         if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARISE:
             self._host.put(Mark(Stage.VOTED, vote.block, is_block=True))

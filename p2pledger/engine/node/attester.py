@@ -77,7 +77,7 @@ class Attester:
 
 
 def _has_business(outcome: Outcome) -> bool:
-    """Whether a block has any transaction but attestations that were accepted."""
+    """Return whether a block has any transaction other than accepted attestations."""
     if len(outcome) > len(outcome.told):
         return True
     return not all(told and isinstance(told[0], Attested) for told in outcome.told.values())

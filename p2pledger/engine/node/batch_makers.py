@@ -44,7 +44,7 @@ class Makers:
         return may_make
 
     def is_present(self, epoch: int, now: int) -> bool:
-        """Whether a batch of this epoch is one of the present, and may be kept unasked."""
+        """Return whether a batch of this epoch is recent enough to be kept without having been requested."""
         return now - 1 <= epoch <= now + 1
 
     def is_stranger(self, key: bytes) -> bool:

@@ -1,4 +1,4 @@
-"""Batches that are held: checked, on their way to a final block, or just final.
+"""The pool of held batches: checked and waiting for a final block, or recently final.
 
 A batch is validated against its bytes and the network's constants alone (``check_batches``), so all nodes reach the
 same verdict. Each maker has a *lane* with a bounded number of bytes that are not yet final; what exceeds it is not

@@ -47,7 +47,7 @@ class Entry:
 
     @property
     def is_loaded(self) -> bool:
-        """Whether the block changes the state: its roots stand in the next one, so that must come."""
+        """Whether the block changes the state, so that a further block is needed to carry its roots."""
         return bool(self.digests) or self.due_height == self.block.height
 
 
@@ -127,7 +127,7 @@ class Chain:
         return any(entry.accepted and digest in entry.digests for entry in self._above_root())
 
     def executed_again(self, digests: frozenset[bytes]) -> set[bytes]:
-        """Those of these batches with which a block above the root is executed, or being executed."""
+        """Return those of these batches that a block above the root has executed, or is executing."""
         begun = (entry for entry in self._above_root() if entry.executing or entry.outcome is not None)
         return {digest for entry in begun for digest in digests & entry.digests}
 
@@ -181,7 +181,7 @@ class Chain:
                 self._drop(stranger)
 
     def let_go(self, block_id: bytes) -> None:
-        """Forget a block that nobody follows; those above it, if there are any, are let go with it by the caller."""
+        """Drop a block that the engine no longer holds. The caller must drop its descendants too."""
         entry = self._entries.get(block_id)
         if entry is not None and not entry.final:
             self._drop(entry)

@@ -65,7 +65,7 @@ class Compute(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Log(Effect):
-    """Something that an operator should be able to read. ``event`` is a stable word; ``fields`` are plain values."""
+    """A line for the operator's log. ``event`` is a stable name, and ``fields`` are plain values."""
 
     level: str
     event: str
@@ -104,7 +104,7 @@ def marks_of(stage: Stage, block: Block) -> list[Mark]:
 
 @dataclass(frozen=True, slots=True)
 class Halt(Effect):
-    """The node must stop now: going on could break a promise."""
+    """Stop the node now, because continuing could violate safety."""
 
     code: str
     sentence: str
@@ -129,7 +129,7 @@ class WantBatches(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Admitted(Effect):
-    """What became of a client's submission: one code per transaction, 0 = kept."""
+    """The response to a client's submission: one code per transaction, where 0 means admitted."""
 
     client: int
     request: int

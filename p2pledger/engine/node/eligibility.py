@@ -45,7 +45,7 @@ class Standings:
 
 
 def standing_of(genesis: Genesis, version: core.Version, slot: int, stakes: StakeFinder | None = None) -> Standing:
-    """Who may build on the block of this slot, after which the state is ``version``.
+    """Return who may build on the block of this slot, given ``version``, the state after that block.
 
     ``stakes`` remembers from one state to the next where a producer's rows are. (Proof of stake.)
     """

@@ -127,7 +127,7 @@ class Family(Protocol):
 
     @property
     def batch_wanted_ms(self) -> int | None:
-        """When to send a batch off for the next block; None: whenever there is one."""
+        """When to send a batch so that it reaches the next block; None means as soon as there is one."""
         ...
 
     @property
@@ -156,11 +156,13 @@ class Family(Protocol):
         ...
 
     def adopt(self, parameters: Parameters) -> None:
-        """Keep the pace that the parameters of the final state set."""
+        """Adopt the timing parameters of the final state."""
         ...
 
     def roots_wait(self) -> bool:
-        """Whether scheduled tasks ran whose roots are not safe in a block yet, so that one more block is needed."""
+        """Return whether scheduled tasks have changed the state, so that one more block is needed to carry its
+        roots.
+        """
         ...
 
     def begin_epoch(self) -> bool:
@@ -208,7 +210,7 @@ class Family(Protocol):
         ...
 
     def accepted(self, entry: Entry) -> None:
-        """The engine has said that this block may be executed, or that it is final."""
+        """Handle a block that the engine has accepted for execution, or finalised."""
         ...
 
     def executed(self, entry: Entry) -> None: ...

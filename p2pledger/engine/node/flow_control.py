@@ -27,7 +27,7 @@ _MIN_OVERLOAD_BYTES: Final = 65_536
 
 
 class Backlog:
-    """Whether the transactions of a node's clients wait for too long, so that it should take no more of them.
+    """Decides whether the clients' transactions already wait so long that the node should refuse more.
 
     A node takes any burst until it has to refuse something. From then on it is *overloaded*, and keeps only its recent
     throughput. Otherwise the clients' retries would refill the whole queue each time it drained.
@@ -52,7 +52,7 @@ class Backlog:
         return waiting_bytes <= (min(_LEAST_BYTES, _MIN_OVERLOAD_BYTES) if self._overloaded_until_ms else _LEAST_BYTES)
 
     def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:
-        """``waiting_bytes``: the size of those that wait; ``oldest_ms``: when the first of them came."""
+        """Return whether the backlog is too long, given its size and the arrival time of its oldest transaction."""
         if now_ms >= self._overloaded_until_ms:
             self._overloaded_until_ms = 0
         if self.is_small(waiting_bytes):
@@ -70,7 +70,7 @@ class Backlog:
 
 
 class BlockRoom:
-    """How many bytes of batches an own block may order: what is executed in a fraction of a view."""
+    """The size limit of this node's own blocks: the bytes that it can execute in a fraction of a view."""
 
     def __init__(self, most_bytes: int, least_bytes: int, patience_ms: int) -> None:
         self.size_bytes = self._most_bytes = most_bytes
@@ -78,7 +78,7 @@ class BlockRoom:
         self._patience_ms = patience_ms
 
     def resize(self, most_bytes: int, patience_ms: int) -> None:
-        """The parameters may have changed. A node that was not held back uses a greater capacity at once."""
+        """Apply changed parameters. A node that was not throttled uses a greater capacity at once."""
         self.size_bytes = most_bytes if self.size_bytes == self._most_bytes else min(self.size_bytes, most_bytes)
         self._most_bytes, self._patience_ms = most_bytes, patience_ms
 

@@ -1,4 +1,4 @@
-"""Clients that want to hear of their transactions before these are final.
+"""Reports provisional outcomes to the clients that want them before their transactions are final.
 
 A session that *follows* is told, beside the one *settled* at the end, what the chain that the node follows says of its
 transactions so far:
@@ -171,7 +171,7 @@ class Followers:
         return tells
 
     def _tell(self, status: ProgressStatus, entry: Entry, outcomes: list[_Outcome]) -> list[Tell]:
-        """One message for each client that still listens."""
+        """Return one message for each client that is still following."""
         by_client: dict[int, list[_Outcome]] = {}
         for outcome in outcomes:
             if outcome.client in self._clients:

@@ -1,4 +1,4 @@
-"""The heaviest chain, as a node follows it: proof of work, proof of stake, delegates, authorities.
+"""A node's part in the chain family: proof of work, proof of stake, delegates and authorities.
 
 A block is executed as soon as its engine has found producer, proof and content right, each on a version of the state of
 its own. Among executed blocks the engine chooses the chain to follow; its last block is the node's head, and its tip.
@@ -73,7 +73,7 @@ class Heaviest(Family):
             ask=Standings(home.genesis, home.chain).ask,
         )
         self._shown_by: dict[bytes, bytes] = {}
-        """By block, who has shown it first."""
+        """By block, the peer that sent it first."""
         self._work: consensus.Work | None = None
 
     # --- for peers ------------------------------------------------------------------------------------------------
@@ -100,7 +100,7 @@ class Heaviest(Family):
         return asked_ms
 
     def adopt(self, parameters: Parameters) -> None:
-        """Slots never change."""
+        """Do nothing: the slot length never changes."""
 
     def change_waits(self, entry: Entry) -> bool:
         return False

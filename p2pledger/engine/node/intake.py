@@ -58,18 +58,18 @@ _SIGNATURE_US: Final = 10
 _STALL_MS: Final = 1_000
 """Time without a final block after which held batches are streamed again: perhaps the others do not hold them."""
 _STALL_CAP_MS: Final = 30_000
-"""Longest such time; it doubles while nothing gets final."""
+"""The longest wait before batches are streamed again. The wait doubles while nothing becomes final."""
 _STREAMED_AGAIN: Final = 16
 _STREAMED_BY_ALL: Final = 64
-"""Batches that one node streams again at once, and that all validators together do."""
+"""The most batches that one node streams again at once, and the most for all validators together."""
 _CHECKED_AT_ONCE: Final = 32
 """The number of waiting transactions that starts a check without further delay."""
 _CHECKED_BYTES: Final = 1_048_576
-"""Bytes of batches after which a check takes no more: its answer would come late."""
+"""The size at which a check takes no more batches, so that its result is not delayed."""
 _ANSWER_MS: Final = 20
 """The longest time for which a submission waits to be checked together with others."""
 _RETRY_MS: Final = 500
-"""When a client may try again if the node is behind: before its queue has drained."""
+"""The retry delay that an overloaded node gives to clients. It ends before the queue has drained."""
 _NOBODY: Final = -1
 """The client number of the node's own transactions."""
 
@@ -118,7 +118,7 @@ class Intake:
         self._checking: set[bytes] = set()
         """The digests of the batches that wait for a check or are being checked."""
         self._checking_bytes: dict[bytes, int] = {}
-        """By sender, the size of what is being checked."""
+        """By sender, the bytes of its batches that are being checked."""
         self._moved_ms = 0
         """When a block last became final, or a batch entered the empty pool."""
         self._stall_ms = _STALL_MS
@@ -294,9 +294,10 @@ class Intake:
         return self._home.rules.after(self._chain.root if tip.outcome is None else tip)
 
     def _early(self) -> Set[bytes]:
-        """Held batches that the next block may not order, for it does not know their operations.
+        """Return the held batches that the next block may not order, because its rules version lacks their operations.
 
-        A block that was refused has named them, or they are from a chain that was left. They are no unfinished work.
+        They come from a rejected block or an abandoned chain, and do not count as pending work. Doubtful batches are
+        included too.
         """
         if not self.pool.later:
             return self.pool.doubtful

@@ -53,7 +53,7 @@ class Checked(Sequence[Candidate | Reason]):
     def __init__(
         self, transactions: tuple[bytes, ...], columns: core.Columns, rows: Sequence[int], reasons: Mapping[int, Reason]
     ) -> None:
-        """``rows``: which transactions the columns are over."""
+        """``rows`` are the positions of the transactions that the columns cover."""
         self.transactions = transactions
         self.reasons = reasons
         self._columns = columns
@@ -144,7 +144,7 @@ class Mempool:
     _by_client: dict[int, int] = field(default_factory=dict)
     _count: int = 0
     capacity_bytes: int = 0
-    """0: ``CAPACITY_BYTES``."""
+    """The size limit; 0 means ``CAPACITY_BYTES``."""
 
     def __len__(self) -> int:
         return self._count

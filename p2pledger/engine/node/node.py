@@ -147,7 +147,7 @@ class Node:
         """A state, and the time of its first scheduled task."""
         self._skipped: SkippedTime | None = None
         self._build: consensus.Build | None = None
-        """The block that the engine asked for, and when it did so."""
+        """The engine's pending request for a block."""
         self._build_asked_ms = 0
         self._build_timer_ms: int | None = None
         self._has_work = False
@@ -171,7 +171,7 @@ class Node:
 
     @property
     def at_rest(self) -> bool:
-        """Whether everything that it knows of is final, and no block is needed now."""
+        """Whether all known transactions are final, and no block is needed now."""
         if self._skipped is not None and self.final_block.header.time_ms < self._skipped.end_ms:
             return False  # ``_has_work`` follows only with the next step.
         return not self._has_work and not self.mempool.size_bytes and self.head.entry.block.id == self.final_block.id
@@ -343,7 +343,7 @@ class Node:
         return self.out.take()
 
     def begin_to_produce(self, now_ms: int) -> list[NodeEffect]:
-        """The node knows enough of the others to make blocks of its own. (Chain family.)"""
+        """Allow block production, now that the node has heard from enough peers. (Chain family.)"""
         self._begin(now_ms)
         self._family.may_produce = True
         return self.out.take()
@@ -394,7 +394,8 @@ class Node:
     def chain_arrived(
         self, blocks: list[Block], certificate: Certificate | None, sender: bytes, now_ms: int
     ) -> list[NodeEffect]:
-        """Final blocks from a peer: linked to our root, up to one that the finalisation proves. The peer checked that.
+        """Accept final blocks from a peer. The caller has checked that they link to our root and end with a
+        finalisation.
 
         They are final at once; the engine, which may know of a much later finalisation already, follows.
         """
@@ -483,7 +484,7 @@ class Node:
         self.out.traces = wanted
 
     def follow(self, client: int, *, wanted: bool) -> None:
-        """Whether this client is to be told of its transactions before these are final."""
+        """Set whether this client gets provisional outcomes before its transactions are final."""
         self._followers.follow(client, wanted=wanted)
 
     def close_client(self, client: int) -> None:
@@ -608,7 +609,7 @@ class Node:
         self.out.compute_soon(run, done, cost_us=100 + sum(map(self.application.execution_us, columns)))
 
     def _without_undoing(self, parent: Entry) -> core.Version | None:
-        """A planted fault: the state of a head whose batches this branch does not have, instead of the parent's."""
+        """An injected fault: return the state of an abandoned head instead of the parent's."""
         head = self.head.entry
         kept = list(self.chain.ancestry(parent))
         left = [entry for entry in self.chain.ancestry(head) if entry not in kept]
@@ -671,7 +672,7 @@ class Node:
             self._intake.forget()
 
     def _adopt_parameters(self) -> None:
-        """Pace and pools go by the final state. Each block is built, validated and executed by that of its parent."""
+        """Take timing and pool limits from the final state. Each block itself follows its parent's parameters."""
         self.parameters = parameters_in_force(self.final_version)
         self._family.adopt(self.parameters)
         self._intake.adopt(self.parameters, block_limits(self.final_version))
@@ -801,7 +802,7 @@ class Node:
         return self._family.change_waits(entry) or self.rules.change_waits(entry)
 
     def _update_work(self) -> bool:
-        """Tell the engine when there begins, or ceases, to be work that it cannot see. True if it was told."""
+        """Notify the engine when work that it cannot see begins or ends. Return True if it was notified."""
         family, tip = self._family, self._family.tip
         ordering = bool(tip.digests) or self._intake.holds_unordered(tip)
         has_work = ordering or self._change_waits(tip) or family.roots_wait() or self._is_due(tip)

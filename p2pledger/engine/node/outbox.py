@@ -18,7 +18,7 @@ NodeEffect = Effect | consensus.Effect
 
 
 class Outbox:
-    """The effects of one node. ``now_ms`` is the time of the input that is worked on."""
+    """Collects the effects of one node. ``now_ms`` is the time of the current input."""
 
     def __init__(self) -> None:
         self.now_ms = 0
@@ -56,7 +56,7 @@ class Outbox:
         self.put(Compute(self._job_count, run, cost_us, hashes))
 
     def compute_soon(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
-        """As ``compute``, but keep a small job for ``run_inline_jobs``. That saves the node a second look around."""
+        """Like ``compute``, but keep a small job for ``run_inline_jobs``, which saves the node a second ``proceed``."""
         if cost_us < self.inline_left_us:
             self.inline_left_us -= cost_us
             self.inline_jobs.append((run, done))

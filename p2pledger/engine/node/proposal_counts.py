@@ -73,7 +73,7 @@ class ProposalCounts:
         """When the node started. Older blocks are not counted."""
         self._notes: dict[tuple[int, bytes], _Note] = {}
         self._timeouts: dict[tuple[int, int], str] = {}
-        """Simplex: by epoch and view, the outcome if that view stays without a final block."""
+        """Simplex: by epoch and view, the outcome to count if that view gets no final block."""
         self._alive: set[tuple[int, int]] = set()
         """Simplex: the epochs and views whose leaders helped to nullify them."""
         self._notarisation: CertificateRecord | None = None

@@ -51,9 +51,9 @@ _MOST_OPEN: Final = 1_024
 A chain engine bounds its own requests. There a rejection is permanent and penalises the block's sender, so it is never
 given for lack of room."""
 _WANTED_AT_ONCE: Final = 64
-"""Most batches of one block that are wanted at once; the others when these are there."""
+"""The most batches of one block that are requested at once. The rest are requested when these arrive."""
 _WANTING_OF_ONE: Final = 16
-"""Most blocks of one sender whose batches are wanted at once."""
+"""The most blocks of one sender whose batches are requested at once."""
 _MOST_ABSENT: Final = 65_536
 """The most batches that are remembered as absent from the disk."""
 
@@ -133,7 +133,7 @@ class Proposals:
     # --- verdicts -------------------------------------------------------------------------------------------------
 
     def ask(self, block: Block, sender: bytes) -> None:
-        """The engine wants a verdict; ``sender`` has shown the block, and so holds its batches."""
+        """Queue a block for a verdict. ``sender`` sent the block, and so holds its batches."""
         self._questions[block.id] = _Question(block, sender)
 
     def verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
@@ -242,7 +242,7 @@ class Proposals:
         is_needed: bool,
         is_empty: bool = False,
     ) -> Block | None:
-        """A block on an executed parent; None if there is nothing to put into one that is not needed."""
+        """Build a block on an executed parent. Return None if it would be empty and is not needed."""
         assert parent.outcome is not None
         # What closes an epoch stands above it, and still belongs to it.
         version = self._rules.after(parent, validators.epoch if self._has_epochs else None)

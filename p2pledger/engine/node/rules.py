@@ -5,9 +5,10 @@ file says, and for which state an answer holds, since every step asks.
 
 **The file may come late.** Nodes read it at different times, and one that starts again reads it a moment later. So the
 first block of an epoch may always stay with the first version: those who have the file and those who have not could
-otherwise refuse each other's blocks, and nothing would get final. One that leaves it gets no vote from who has no file.
-Where nobody votes a refusal is for ever, so there it waits until there is a file here too, or until a quorum of the
-validators has built on it: none of them would do that without the file. So who joins later needs none.
+otherwise refuse each other's blocks, and nothing would get final. A block with a later version gets no vote from a node
+without the file. Where nobody votes a refusal is for ever, so there it waits until there is a file here too, or until a
+quorum of the validators has built on it: none of them would do that without the file. So a node that joins later needs
+no file.
 
 A node whose program cannot execute a version that is activated logs that as soon as it knows, and stops before the
 first block that has it: ``unknown_rules``.
@@ -63,7 +64,9 @@ class Rules:
         self._out.log("info", "rules_file", ("version", signed.version), ("epoch", signed.epoch))
 
     def after(self, parent: Entry, epoch: int | None = None) -> int:
-        """The version of a block on an executed one. ``epoch``: of that block, where its height does not say it."""
+        """Return the version of an executed block's child. Pass ``epoch`` if the child's height does not determine
+        it.
+        """
         if epoch is None and self._after is not None and self._after[0] == parent.id:
             return self._after[1]
         assert parent.outcome is not None
@@ -74,7 +77,7 @@ class Rules:
         return version
 
     def fits(self, header: Header, parent: Entry, builders: Iterable[bytes], epoch: int | None = None) -> bool | None:
-        """Whether a block on an executed one has the right version; None as long as that hangs on a missing file.
+        """Return whether an executed block's child has the right version; None while that depends on a missing file.
 
         ``builders``: the keys of those who have made it, or blocks on it.
         """
@@ -113,7 +116,8 @@ class Rules:
     def change_waits(self, tip: Entry) -> bool:
         """Whether another version is to come soon: blocks are made until its epoch is there.
 
-        As soon as other validators could come, and not earlier: one that is activated for next year keeps nobody busy.
+        This begins as late as for a validator change, so a version that is activated for next year causes no blocks
+        now.
         """
         ahead = self._next(tip)
         return ahead is not None and ahead[1] <= self._spec.epoch_of(tip.block.height + 1) + EPOCHS_AHEAD
@@ -124,7 +128,7 @@ class Rules:
         return self.stops_at(self.after(parent), parent.block.height + 1)
 
     def stops_at(self, version: int, height: int) -> bool:
-        """The same for a block that a quorum, or the ledger, has given this version."""
+        """Like ``stops``, for a block whose version a quorum or the ledger has set."""
         try:
             require_known(version, height)
         except NodeStopped as unknown:
@@ -133,7 +137,7 @@ class Rules:
         return False
 
     def _next(self, entry: Entry) -> tuple[int, int] | None:
-        """(version, epoch) of what is activated and not in force in this block."""
+        """Return (version, epoch) of the next activation that is not yet in force in this block."""
         if entry.outcome is None:
             return self._ahead[1] if self._ahead is not None else None  # as it was, until this is executed too
         state, header = entry.outcome.version, entry.block.header
@@ -153,7 +157,7 @@ class Rules:
             self._out.log("error", "unknown_rules_ahead", *fields)
 
     def _is_approved(self, entry: Entry) -> bool:
-        """Whether the file counts, by the validators of this block's epoch."""
+        """Return whether a quorum of this block's validators has approved the rules file."""
         if self._signed is None or entry.outcome is None:
             return False
         epoch = self._spec.epoch_of(entry.block.height)

@@ -1,10 +1,10 @@
-"""The stakes with which a producer may win, found a stretch of the table at a time: no block costs a whole scan.
+"""Finds a producer's stakes by scanning the table incrementally, so that no block costs a full scan.
 
 Table STAKES is ordered by identifiers, and anybody may add rows to it, also behind a stranger's key. A producer that
 read all of it for every block could be silenced by dust. So each question reads a bounded stretch from where the last
 one ended, round and round, until as many rows are known as table STAKED counts; what is known is looked up by its
 identifier. A small table is read whole each time. Of very many rows behind one key those with the greatest amounts are
-kept: a dwarf hardly ever wins.
+kept: a tiny stake hardly ever wins.
 
 Who may produce is decided by one row, never by this list: it is the producer's own memory, and may be incomplete.
 """

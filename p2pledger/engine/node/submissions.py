@@ -37,7 +37,7 @@ NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _SUBMISSION_BYTES: Final = 64
 """The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
 _OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
-"""The codes that a copy of an executed transaction can get. A full block does not look for replays."""
+"""The codes that a copy of an executed transaction can get. ``block_full`` is given before the replay check."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class HandedIn:
 
 
 class Desk:
-    """Clients of one node. ``root`` in the methods is the newest block that is final and executed."""
+    """Tracks one node's client submissions. In its methods ``root`` is the newest final, executed block."""
 
     def __init__(self, parameters: Parameters, archive: Archive) -> None:
         self.mempool = Mempool(parameters)
@@ -109,7 +109,7 @@ class Desk:
         return self._waiting_bytes + self._checking_bytes + self.mempool.size_bytes
 
     def take(self) -> HandedIn | None:
-        """Everything that waits to be checked, unless a check is under way."""
+        """Remove and return all submissions that wait for a check, unless one is running."""
         if self.is_checking or not self._waiting:
             return None
         waiting, self._waiting = self._waiting, []
@@ -196,7 +196,7 @@ class Desk:
     # --- what goes out --------------------------------------------------------------------------------------------
 
     def tell(self, held: HeldBatch, codes: bytes, root: Entry, rules: Mapping[int, str] = NO_RULES) -> list[TellFinal]:
-        """Tell the clients of an own batch what became of it.
+        """Report the outcomes of one of this node's batches to its clients.
 
         ``codes`` are its receipts' in the block ``root``, ``rules`` the names of what refused some, by index in it.
         """

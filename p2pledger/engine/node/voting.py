@@ -48,7 +48,7 @@ _UNDER_WAY_MS: Final = 6
 _STEADY_MS: Final = 25
 """The longest time between blocks with batches that counts as steady load, and the pause before an empty block then."""
 _MOST_CLOSING: Final = 64
-"""Most blocks above the last one of an epoch that are shown to prove it final."""
+"""The most closing blocks that are sent to prove an epoch's last block final."""
 
 
 class Voting(Family):
@@ -72,7 +72,7 @@ class Voting(Family):
         self._recovery = _since_last_restart(replace(recovery, state=None, batches=()), home.genesis)
         self._withholds = False
         self._ended: consensus.EpochEnded | None = None
-        """The epoch is over, and the next engine cannot start yet."""
+        """Set when the epoch has ended and the next engine cannot start yet."""
         if home.genesis.excludes(home.final_block.header):
             raise NodeStopped(
                 f"the final block of height {home.final_height} is on a chain that a restart has abandoned",
@@ -154,7 +154,9 @@ class Voting(Family):
         return self.engine.view
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
-        """Every node handles every batch. So each of many validators makes one in a view, or it would slow them all."""
+        """Return the batch delay. With many validators each makes one batch per view, since every node handles them
+        all.
+        """
         if len(self.validators) < MANY_VALIDATORS:
             return parameters.batch_delay_ms
         return max(parameters.batch_delay_ms, parameters.view_timeout_cap_ms)
@@ -164,7 +166,9 @@ class Voting(Family):
         return self.engine.is_ordering or self.tip.outcome is None
 
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
-        """Never later than a pause after ``asked_ms``: the parent's proposer may have a clock that is ahead."""
+        """Return when to build: at most one pause after ``asked_ms``, since the parent's proposer may have a fast
+        clock.
+        """
         parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
         if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:
             pause_ms = max(pause_ms, self._empty_pause_ms)
@@ -245,7 +249,9 @@ class Voting(Family):
         return True
 
     def _is_closing(self, height: int) -> bool:
-        """Whether blocks of this height only serve to get the last block of the epoch final: they will vanish."""
+        """Return whether blocks of this height are closing blocks, which finalise the epoch's last block and are
+        dropped.
+        """
         last_height = self._home.epochs.last_height(self.validators.epoch)
         return last_height is not None and height > last_height
 

@@ -111,7 +111,7 @@ class Connection:
         self._over = trio.Event()
         """Set when the session has ended and all waiting calls have been notified."""
         self._opening: Callable[[], Awaitable[Session]] | None = None
-        """Opens another session; None where there is no way to one."""
+        """Opens a new session; None if reconnecting is impossible."""
         self._nursery: trio.Nursery | None = None
         self._renewing = trio.Lock()
         self._is_resting = False
@@ -127,7 +127,7 @@ class Connection:
         self._preferred: Place | None = None
         """The node to try first for the next session."""
         self.unreachable = ""
-        """Why no node could be reached the last time that one was looked for."""
+        """Why the last search for a node failed."""
         self._trouble: Callable[[], str] = lambda: ""
         self._local: LocalEnd | None = None
         self._beside: list[Connection] = []
@@ -137,9 +137,9 @@ class Connection:
         self._has_places = False
         """Whether ``connect`` was given ``places``, and not just one address."""
         self.before_submit: Callable[[], Awaitable[None]] | None = None
-        """Called before anything is submitted: a client of a node that takes nothing moves to another one."""
+        """Called before each submission, so that the client can leave a node that accepts none."""
         self.is_closed = False
-        """The client is done: there will be no other session."""
+        """Whether the client is closed, so that no further session will be opened."""
         self._closed = trio.Event()
 
     @classmethod
@@ -231,7 +231,9 @@ class Connection:
         return has_session
 
     async def _renew(self) -> bool:
-        """Like ``try_reconnect``, for a read. Its caller does not learn of the loss, so ``wait_settled`` reports it."""
+        """Like ``try_reconnect``, for a read. The reader is not told of the lost session, so ``wait_settled`` reports
+        it.
+        """
         self.check_loop()
         async with self._renewing:
             if self._session.ending is not None:

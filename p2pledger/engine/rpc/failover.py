@@ -30,7 +30,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, Staleness
 
 PATIENCE_S: Final = 6.0
-"""Time for which a read looks for a current node."""
+"""How long a read searches for a current node."""
 SILENCE_S: Final = 3.0
 """Time after which a node that owes an answer is suspected. It is longer than a node waits for a confirmation."""
 _LAG_S: Final = 1.0

@@ -26,11 +26,11 @@ _PAUSE_S: Final = 0.1
 _MOST_HEADERS: Final = 1_024
 """The most blocks after a height that are searched for a finalisation."""
 _HEADERS_AT_ONCE: Final = 16
-"""Headers that have to come in the time of one answer."""
+"""The number of headers that must arrive within the timeout of one answer."""
 
 
 async def in_time(answer: Awaitable[_T]) -> _T:
-    """TimedOut if the node stays silent."""
+    """Limit the wait for an answer. Raises TimedOut if the node stays silent."""
     with trio.move_on_after(ANSWER_S):
         return await answer
     raise TimedOut(f"the node gave no answer in {ANSWER_S:g} s")

@@ -60,7 +60,7 @@ class NodeQueries(Failover):
         return answer.result
 
     async def _reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
-        """The answer of this kind to the question of this name."""
+        """Send a query by name, and decode its answer as the given type."""
         return reply_of(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:

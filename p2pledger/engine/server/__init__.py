@@ -31,7 +31,7 @@ __all__ = [
 
 
 class _Package(ModuleType):
-    """``serve`` is loaded when somebody asks for it: most programs read a node's files and run none."""
+    """Loads ``serve`` on first use, since most programs only read a node's files."""
 
     @property
     def serve(self) -> Any:

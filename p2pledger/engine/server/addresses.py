@@ -22,7 +22,7 @@ __all__ = ["ADDRESSES_FILE", "Addresses"]
 
 ADDRESSES_FILE: Final = "addresses.bin"
 _EVERY_S: Final = 60.0
-"""Time between two looks whether the book has changed."""
+"""The time between two checks for changes of the address book."""
 
 
 class Addresses:

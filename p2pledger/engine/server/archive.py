@@ -28,7 +28,7 @@ __all__ = ["StoreArchive", "recovery_of"]
 
 
 _FORGOTTEN: Final = b""
-"""Mark of a batch that is to be forgotten: no batch is empty."""
+"""The marker of a batch that is to be deleted. No real batch is empty."""
 
 
 class StoreArchive:
@@ -48,7 +48,7 @@ class StoreArchive:
                 pending[key] = record, value
 
     def release(self, records: Iterable[Record]) -> None:
-        """These are durable. Drop all records that the store can read by now."""
+        """Note that these records are durable, and drop all records that the store can now serve."""
         pending, logged, transferred = self._pending, self._logged, self._store.transferred
         logged.append((self._store.appended, tuple(records)))
         while logged and logged[0][0] <= transferred:

@@ -121,13 +121,13 @@ class _OrderedNode:
         """The configuration that the running server uses."""
         self._server: RunningServer | None = None
         self._closing = trio.Event()
-        """The server is to end."""
+        """Set when the current server should end."""
         self.opening = trio.Event()
         """Set when the next server should start, or the node should exit."""
         self.takes_orders = trio.Event()
-        """Orders wait while the server starts."""
+        """Set once the server has started. Commands wait until then."""
         self._first_skew_ms = 0.0
-        """The skew of the time on which the server's clock runs. Later skews count from it."""
+        """The clock skew with which the server started. Later skews are relative to it."""
         self._unread = bytearray()
         self._deferred: bytearray | None = None
         """The orders that came while the node repaired its store; None at other times."""
@@ -263,7 +263,7 @@ class _OrderedNode:
 
 
 def _free(host: str, port: int) -> int:
-    """The port, if nobody took it while the node did not listen; else 0, which takes any."""
+    """Return the port if it is still free, else 0, which picks any free port."""
     try:
         listening_socket(host, port).close()
     except OSError:

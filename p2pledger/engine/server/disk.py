@@ -22,7 +22,7 @@ from p2pledger.engine.server.thread import JobThread
 __all__ = ["Disk"]
 
 _SMALL_BYTES: Final = 65_536
-"""Most bytes of a commit in the task."""
+"""The largest commit, in bytes, that runs inline."""
 _SLOW_S: Final = 0.01
 """The typical commit time from which a disk counts as slow: fifty such commits a second would starve the task."""
 _LATE_S: Final = 0.05
@@ -33,11 +33,11 @@ _FIRST_TRIALS: Final = 8
 """Commits in the thread before the first one inline."""
 _LEAST_TRIALS: Final = 64
 _MOST_TRIALS: Final = 16_384
-"""Commits in the thread before the task tries again: at least, and at most."""
+"""The lower and upper limits on the commits that run in the thread before an inline commit is tried again."""
 
 
 class Disk:
-    """Made inside Trio, left by ``with``. One commit at a time."""
+    """Runs commits, one at a time. Create it inside Trio, and use it as a context manager."""
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
         """With the real clock, time spent waiting for a processor does not count against the disk."""

@@ -70,19 +70,19 @@ from p2pledger.primitives.errors import NodeStopped
 __all__ = ["Driver", "Steps"]
 
 _INLINE_US: Final = 1_500
-"""Length of a job from which on it goes to a thread. That costs about 200 us, and the answer comes later."""
+"""The estimated cost from which a job runs in a thread. The hand-over costs about 200 us, and delays the result."""
 _INLINE_WHILE_CHECKING_US: Final = 400
-"""The same while checks are expected. Trades on credit take several times their estimated cost."""
+"""The lower threshold while pre-trade checks are expected. Trades on credit cost several times their estimate."""
 _WORKERS: Final = 2
 """Most threads that compute."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
 """Most bytes of events that wait to be stepped through, before readers wait."""
 _EVENT_BYTES: Final = 64
-"""Bytes that an event counts beside its payload."""
+"""The bytes charged for an event in addition to its payload."""
 _UNSTORED_LIMIT_BYTES: Final = 64 * 1_048_576
 """Most bytes of records that wait for the disk, before stepping waits."""
 _HURRY_BYTES: Final = 4 * 1_048_576
-"""Bytes of records that are committed at once, without a vote among them."""
+"""The size at which records are committed at once, even without a vote among them."""
 _LATER: Final = Event()
 """The placeholder event of a trace mark that waited for the disk. Its original event no longer matters."""
 _LAZY_S: Final = LAZY_MS / 1_000
@@ -206,7 +206,7 @@ class Driver:
         """The group that the disk's thread is committing."""
         self._max_workers = workers
         self._large_jobs: list[Compute] = []
-        """They start at the end of the turn, with which they would compete for the GIL."""
+        """The jobs for threads. They start at the end of the turn, so that they do not compete with it for the GIL."""
         self._halt: Halt | None = None
         self._is_stopping = False
         self._hurries_final = False
@@ -408,7 +408,9 @@ class Driver:
         self._saw(event)
 
     def _is_long(self) -> bool:
-        """Time spent waiting for a processor does not count: it would split the turns of a crowded machine."""
+        """Return whether the turn has run too long. Waiting for a processor does not count, or load would split
+        turns.
+        """
         elapsed_s = perf_counter() - self._began_s
         return elapsed_s >= _TURN_S and (elapsed_s >= _MAX_TURN_S or thread_time() - self._began_cpu_s >= _TURN_S)
 

@@ -23,12 +23,12 @@ __all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
 
 _NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
 _NOT_READY: Final = ("waiting", "connecting", "catching_up", "stalled")
-"""In the other states a node gives current answers, although it may need its operator."""
+"""The states in which a node is not ready. In the others it gives current answers, even if it needs its operator."""
 _REFUSAL_HOLDS_S: Final = 15.0
 _STALLED_S: Final = 30.0
 _WATCH_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
-"""How far a node that has caught up once may be behind. Under load somebody is always a block ahead."""
+"""The lag in blocks that is tolerated once a node has caught up. Under load some peer is always a block ahead."""
 
 
 def node_status(health: Health) -> Status:
@@ -59,7 +59,7 @@ class Monitor:
         self._refused_s = float("-inf")
         self._has_caught_up = False
         self._stuck: tuple[int, float] | None = None
-        """At which height and time it was first seen with unfinished work."""
+        """The height and the time at which the node was first seen with unfinished work."""
         self.logged = Counter[str]()
         """Lines of the log by level."""
 
@@ -113,7 +113,7 @@ class Monitor:
         return max(0, node.final_block.header.time_ms - self._peer.now_ms - node.clock.offset_ms)
 
     def _connected(self) -> tuple[PeerHealth, ...]:
-        """A seat's name wins over the one that a peer gives itself."""
+        """Return the connected nodes by name. A seat's name takes precedence over the name that a peer reports."""
         peer, names = self._peer, {seat.key: seat.name for seat in self._peer.node.validators.members}
         lines = [
             PeerHealth(
@@ -188,7 +188,7 @@ class Monitor:
 
 
 def _clock_problem(skew_ms: int, ledger_ahead_ms: int, max_drift_ms: int) -> str:
-    """The sentence has no measured figure, since each change of it is logged."""
+    """Describe a clock problem. The text has no measured figure, since each change of it is logged."""
     limit = f"more than {max_drift_ms / 1_000:g} s"
     if abs(skew_ms) > max_drift_ms:
         return f"its clock is {limit} {'ahead of' if skew_ms > 0 else 'behind'} those of its peers"

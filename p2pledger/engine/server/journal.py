@@ -71,7 +71,7 @@ class Journal:
         self._logger = logging.Logger(path.parent.name, level=_LEVELS[level])
         self._logger.addHandler(self._handler)
         self.listeners: list[Callable[[str, str, tuple[tuple[str, str | int], ...]], None]] = []
-        """They are told every line, whatever the level."""
+        """Callbacks that get every line, whatever its level."""
 
     def write(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...] = ()) -> None:
         """Fields may not be called time, level or event: the line has those."""

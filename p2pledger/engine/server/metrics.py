@@ -29,7 +29,7 @@ from p2pledger.primitives.chain.blocks import Header
 __all__ = ["Sample", "exposition", "serve_metrics"]
 
 _CLEARED_S: Final = 0.1
-"""Between two looks for a cleared stop. The port must be free before the node has started again."""
+"""The interval between checks for a cleared stop. The port must be free before the node starts again."""
 _STOP_HELP: Final = "1 while a safety stop keeps the node from starting."
 
 

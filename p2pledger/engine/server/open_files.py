@@ -10,7 +10,7 @@ from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESS
 __all__ = ["NEEDED_FILES", "allowed_files", "raise_open_files"]
 
 _OWN_FILES: Final = 128
-"""Stores, logs, snapshots, pipes, listeners, and what the interpreter opens now and then."""
+"""The descriptors reserved for stores, logs, snapshots, pipes, listeners and the interpreter."""
 NEEDED_FILES: Final = MAX_SESSIONS + MAX_HANDSHAKES + _OWN_FILES
 """The file descriptors that a node needs at its maximum number of sessions."""
 

@@ -38,7 +38,7 @@ _M_ARENA_MAX: Final = -8
 SWITCH_S: Final = 0.001
 """The GIL switch interval. It bounds how long the disk thread, for which votes wait, is kept from running."""
 _SETTLED_S: Final = 1.0
-"""By then a node has made most of the objects that it keeps."""
+"""The time after the start by which a node has created most of its long-lived objects."""
 
 
 def prepare_process() -> None:

@@ -66,11 +66,11 @@ class Pruner:
         self._has_rebuilt = False
         self._index_waits = 0, 0
         self.is_paced = False
-        """Whether a node runs beside it, so that the proof of a snapshot takes its time."""
+        """Whether a node is running too, so that proving a snapshot must be throttled."""
         self.damaged_anchor = 0
         """The height of an anchor that the scrub has found damaged."""
         self.report: Callable[[str, int], None] = lambda kind, height: None
-        """Told of the snapshot, or the block, that may have made a proof fail."""
+        """Called with the snapshot or block whose damage may have made a proof fail."""
 
     def prune(self) -> int:
         """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
@@ -156,12 +156,16 @@ class Pruner:
             self._snapshots.remove_old()
 
     def _unheld(self, below: int) -> int:
-        """Asked before each slice, since a follower may start while the node prunes."""
+        """Limit pruning to the blocks that no hold protects. It runs before each slice, since a hold may appear
+        meanwhile.
+        """
         hold = lowest_hold(self._config.directory)
         return below if hold is None else min(below, hold.height)
 
     def _indexed_height(self, final: int) -> int:
-        """An index executes blocks again from a snapshot at or below its height, so the anchor must not pass that."""
+        """Return the index's height, which the anchor must not pass: an index replays from a snapshot at or below
+        it.
+        """
         if not self._config.index:
             return final
         try:

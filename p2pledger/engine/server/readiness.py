@@ -1,4 +1,4 @@
-"""When a node is ready: it hears enough others, and is not behind them."""
+"""Decides when a node is ready: it hears from enough peers, and is not behind them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Readiness:
 
     Where validators have to agree (simplex, poa) it must hear a quorum of them; elsewhere one other
     node will do, and none where there is none to be called. With a ``degree`` the others are heard through neighbours:
-    half of as many will do, or all that there could be. A node counts when a frame of its has been stepped through:
+    half of ``degree`` will do, or all that there could be. A node counts when a frame of its has been stepped through:
     the first one tells its height, so before that nobody knows whether this node is behind.
     """
 

@@ -53,7 +53,7 @@ from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, T
 _T = TypeVar("_T")
 _Ask: TypeAlias = Callable[..., tuple[Value, ...]]
 _MAX_UNPROVED: Final = 1_024
-"""Blocks of a peer among which a finalisation is looked for."""
+"""The most blocks of a peer that are searched for a finalisation."""
 _MAX_CAUSES: Final = 8
 _ALL_SNAPSHOTS: Final = 2**31
 
@@ -91,7 +91,7 @@ def _intact(read: Callable[[], _T]) -> _T | None:
 
 
 def _block_answer(ask: _Ask, height: int) -> BlockAnswer:
-    """Parts that the peer lacks are empty."""
+    """Fetch a block from a peer. The parts that the peer lacks are empty."""
     try:
         return reply_of(BlockAnswer, "block", ask("block", height))
     except P2PLedgerError as error:

@@ -24,7 +24,7 @@ from p2pledger.primitives.keys import Keypair
 _MIN_BYTES_PER_S: Final = 65_536
 _REST_S: Final = 1.0
 _LONG_REST_S: Final = 30.0
-"""How long a peer is not asked after it has failed: if it was unreachable, and if it was slow or has lied."""
+"""The pauses before a failed peer is asked again: a short one if it was unreachable, a long one if slow or lying."""
 
 
 class Sources:

@@ -35,7 +35,7 @@ class _StatusFace(Protocol):
 
 
 class PeerFace(Protocol):
-    """What a server needs of a peer."""
+    """The interface that a server needs of a peer."""
 
     @property
     def final_height(self) -> int: ...

@@ -52,7 +52,7 @@ _RECHECK_S: Final = 60.0
 _LOOK_S: Final = 1.0
 """Time between two looks for the reports of other threads and processes."""
 _SLICE_S: Final = 0.001
-"""Work between two rests. The node's loop may have to wait so long for the GIL."""
+"""The working time between two pauses. The node's loop may have to wait this long for the GIL."""
 _REST_FACTOR: Final = 49
 _MAX_REST_S: Final = 30.0
 _MAX_FINDINGS: Final = 64
@@ -335,7 +335,7 @@ class Scrubber:
                 self._log("error", "store_damaged", (*fields, ("sentence", sentence)))
 
     def _repair(self, repairer: Repairer, damage: Damage) -> str:
-        """Return why it has failed, if that is known."""
+        """Repair one damaged item. Return the reason for a failure, if it is known."""
         try:
             if damage.kind == "snapshot":
                 if damage.height != self._store.anchor_height:

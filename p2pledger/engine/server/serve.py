@@ -1,4 +1,4 @@
-"""One node from its directory to its end: store, snapshot, sockets and clock around one ``Peer``.
+"""Runs one node from its directory: the store, snapshots, sockets and clock around one ``Peer``.
 
 ``serve`` opens the log of the node, then everything else, lets it run, and closes in the opposite order: the log tells
 how it ended. ``opened_node`` has the start and the end of all but the sockets, and ``OpenNode.run`` those of the
@@ -155,7 +155,7 @@ async def serve(
 
 
 def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | None:
-    """The one error of ours, if everything else in the group is cancellation."""
+    """Return a group's single P2PLedgerError, if all its other errors are cancellations."""
     causes = [leaf for leaf in leaves(group) if not isinstance(leaf, trio.Cancelled)]
     return causes[0] if len(causes) == 1 and isinstance(causes[0], P2PLedgerError) else None
 

@@ -32,10 +32,10 @@ _START_S: Final = 5.0
 """How long a starting node waits for its signer."""
 _TEST_EVERY_S: Final = 5.0
 _FIRST_PAUSE_S: Final = 0.5
-"""Between a failure and the next test. It doubles up to ``_TEST_EVERY_S``, until two tests in a row have passed."""
+"""The pause between a failure and the next test. It doubles up to ``_TEST_EVERY_S`` until two tests in a row pass."""
 _RENEW_AGAIN_S: Final = 3_600.0
 _TEST_MESSAGE: Final = HELLO_TAG + bytes(32)
-"""It opens no session. It has the tag of a handshake, because every node's signer allows those."""
+"""The message signed in tests. It has the handshake's tag, which every signer allows, but opens no session."""
 
 
 class WatchedSigner(Keypair):

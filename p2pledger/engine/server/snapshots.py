@@ -37,7 +37,7 @@ _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
 _MAX_STRETCH: Final = 1.5
 _SMALL_BYTES: Final = 4 * 1_048_576
-"""Keys and values of a state whose snapshots are too cheap to space out."""
+"""The size of keys and values up to which a state's snapshots are too cheap to space out."""
 
 
 @dataclass(slots=True)

@@ -34,7 +34,7 @@ from p2pledger.primitives.keys import Keypair
 _FIRST_PAUSE_S: Final = 0.25
 _LAST_PAUSE_S: Final = 8.0
 _TELL_AFTER_S: Final = 5.0
-"""The peers may be starting too."""
+"""The delay before a waiting repair is reported, since the peers may be starting too."""
 _TELL_EVERY_S: Final = 60.0
 _HINT: Final = "Add a peer that has a good copy. Keep this directory: it may hold the last copy of other blocks"
 
@@ -100,7 +100,7 @@ async def repair_at_start(
 
 
 def _addresses(config: ServerConfig) -> dict[bytes, tuple[str, int]]:
-    """The operator, or the parent process, may add peers to the file while the node waits."""
+    """Read the peers' addresses again, since the operator or the parent process may add some meanwhile."""
     with suppress(P2PLedgerError):
         return {**config.peer_addresses, **load_config(config.directory).peer_addresses}
     return dict(config.peer_addresses)

@@ -44,7 +44,7 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["StateSync"]
 
 _PATIENCE_S: Final = 12.0
-"""After this no new round begins. One that finds no snapshot takes 16 s at most, so the cause is named within 30 s."""
+"""The time after which no new round begins. A failing round takes at most 16 s, so the cause is logged within 30 s."""
 _PAUSE_S: Final = 1.0
 _TELL_EVERY_S: Final = 10.0
 _LEAST_BYTES_PER_S: Final = 65_536
@@ -70,7 +70,7 @@ class _Source:
 
 
 def _offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
-    """In the order of trying. A liar can waste time in proportion to the size that it claims.
+    """Return the snapshot offers in the order of trying. A liar can waste time in proportion to its claimed size.
 
     So an offer of more than twice the usual size comes last, and no peer gets a second try before all had their first.
     """

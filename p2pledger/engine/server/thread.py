@@ -19,7 +19,7 @@ __all__ = ["JobThread"]
 
 
 class JobThread:
-    """Made inside Trio, left by ``with``; the thread ends with it. One job at a time."""
+    """Runs one job at a time in its own thread. Create it inside Trio; the thread ends with the ``with`` block."""
 
     def __init__(self, name: str) -> None:
         self._jobs: queue.SimpleQueue[tuple[Callable[[], object], Callable[[], object]] | None] = queue.SimpleQueue()

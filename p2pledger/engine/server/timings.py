@@ -30,7 +30,7 @@ _BATCHES: Final = 12
 _SLOT: Final = struct.Struct(f">B7s{3 + _BATCHES}Q")
 _SLOTS: Final = 131_072
 _MOST_OPEN: Final = 4_096
-"""Times that wait for their block to be final. The oldest go first; their steps are then not shown."""
+"""The most timings kept for blocks that are not final. The oldest are dropped, and their steps are not shown."""
 _V = TypeVar("_V")
 
 

@@ -61,7 +61,9 @@ async def root_after(node: NodeQueries, height: int) -> bytes | None:
 
 
 class Exchange:
-    """Every node answers; one with a file of contacts also asks (``run``). ``config`` as the operator wrote it."""
+    """Exchanges contacts. Every node answers, and one with a contacts file also asks (``run``). ``config`` is the
+    operator's own.
+    """
 
     def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, now_ms: int) -> None:
         self._peer = peer

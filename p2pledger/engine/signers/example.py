@@ -21,7 +21,7 @@ import msgpack
 from nacl.signing import SigningKey
 
 SIGN_DRAFT = 46
-"""It agrees to operations by their hash, so it could stand for any that is refused."""
+"""The code of ``sign_draft``. It approves operations by their hash, so it could hide any refused operation."""
 ALLOWANCES = {217: 6, 218: 5}
 """The position of the allowances in deploy_program and call_program."""
 

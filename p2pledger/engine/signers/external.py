@@ -34,7 +34,7 @@ _VERSION: Final = 1
 _MOST_ANSWER_BYTES: Final = 4_096
 _MOST_TIMEOUT_S: Final = 3_600
 PROMPT_TIMEOUT_S: Final = 4.0
-"""For signatures that no person approves. A node gives a handshake 5 s. A slower signer is named, and not the node."""
+"""The timeout for signatures that no person approves. It is below a handshake's 5 s, so errors name the signer."""
 _GRACE_S: Final = 1.0
 
 

@@ -57,7 +57,9 @@ class Rejections:
 
     @property
     def would_be_lost(self) -> bool:
-        """Whether the next process with this key file could not learn of a rejection, unless an operator asked."""
+        """Return whether the next process with this key file could not learn of a rejection, unless an operator
+        asked.
+        """
         return self._path is not None and not self._is_cleared and not os.access(self._path.parent, os.W_OK)
 
     def __contains__(self, pin: str) -> bool:

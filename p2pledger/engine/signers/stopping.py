@@ -10,7 +10,7 @@ import trio
 from p2pledger.primitives.keys import Keypair
 
 _END_S: Final = 2.0
-"""A signer that still owes an answer stops later, in its thread."""
+"""How long to wait for signers to stop. One that still owes an answer stops later, in its thread."""
 
 
 async def stop_signers(keypairs: Iterable[Keypair]) -> None:

@@ -41,9 +41,9 @@ from p2pledger.primitives.chain.records import (
 from p2pledger.primitives.chain.votes import VoteKind
 
 REBUILD_FILE: Final = f"{CHAIN_FILE}-rebuild"
-"""Named to be moved with ``chain.db*``."""
+"""The marker that requests a rebuild. Its name matches ``chain.db*``, so it is moved with those files."""
 INDEXED_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, OPEN_BATCHES, OPEN_BLOCKS)
-"""Their keys are stored twice, and a read by key sees only the copy in the index."""
+"""The tables with a separate index. Their keys are stored twice, and a read by key sees only the index's copy."""
 _CHUNK_ROWS: Final = 64
 _MAX_WHY_BYTES: Final = 1_024
 

@@ -52,9 +52,9 @@ LOGGING_FORMAT: Final = 3
 CHECKPOINT_PAGES: int = 1000
 """The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
 _PAGE_BYTES: Final = 4_096
-"""SQLite's default, which these files have."""
+"""SQLite's default page size, which these files use."""
 _ROWS: Final = 8
-"""Rows that one statement writes at most: statements of few lengths stay prepared."""
+"""The most rows in one statement. Few distinct lengths keep the statements prepared."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +147,9 @@ class Connection:
                 raise
 
     def _write_ahead(self) -> None:
-        """StorageFailed where SQLite answers that it keeps another journal: it says so instead of failing."""
+        """Switch to write-ahead logging. SQLite reports a failure only in its answer; this raises StorageFailed
+        then.
+        """
         [mode] = self._sqlite.execute("PRAGMA journal_mode = WAL").fetchone()
         if mode != "wal":
             raise StorageFailed(
@@ -327,7 +329,7 @@ class Connection:
 
 
 def _reading_uri(directory: Path, kind: FileKind) -> str:
-    """Names a file so that SQLite writes nothing. Where there is no log it would want to make one."""
+    """Return a URI that opens a file without any write. Without a log, SQLite would otherwise try to create one."""
     path = directory.resolve() / kind.name
     how = "vfs=unix-none" if path.with_name(f"{kind.name}-wal").exists() else "immutable=1"
     return f"{path.as_uri()}?mode=ro&{how}"

@@ -25,7 +25,7 @@ class DigestFilter:
         self._chain = chain
         self._bits = bytearray(_BYTES)
         self._unread = ["batches", "pruned_batches"]
-        """In this order, because pruning moves digests from the first to the second."""
+        """The tables still to load, in this order because pruning moves digests from the first to the second."""
         self._last = b""
         for _ in range(_PAGES_AT_START):
             self.load_page()

@@ -1,4 +1,4 @@
-"""Small files that are whole and still there after a power cut: keys, configuration, proposals, a declaration.
+"""Writes small files atomically and durably: keys, configuration, proposals and markers.
 
 What was written is certain only after the file was synced, and a name that was made, replaced or removed only after
 its folder was. So nobody writes such a file by another way than this one.
@@ -64,7 +64,7 @@ def sync_directory(directory: Path) -> None:
 
 
 def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = False) -> None:
-    """Write a file in the place of the one that is there, whole or not at all. Returns when it survives a power cut.
+    """Replace a file atomically. It returns once the file would survive a power cut.
 
     ``mode`` as of open(2), so without what the umask takes. ``fresh``: FileExistsError if there is a file; a power cut
     before this returns may then leave a part of it. OSError as the system gives it; then nothing has changed.

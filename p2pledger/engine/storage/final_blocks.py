@@ -37,7 +37,7 @@ class Finals:
         return 0 if row is None else row[0] or 0
 
     def newest_durable(self) -> int:
-        """The same with the record log, whose blocks can be read here after the node's next transfer."""
+        """Like ``newest``, but including the record log, whose blocks are readable after the node's next transfer."""
         logged = max((entry.final_height for entry in untransferred(self._directory, self._chain)), default=0)
         return max(logged, self.newest())
 

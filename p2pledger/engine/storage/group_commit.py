@@ -105,7 +105,7 @@ class GroupWriter:
     def __init__(self, chain: Connection) -> None:
         self._chain = chain
         self.digests: DigestFilter | None = None
-        """Learns of each batch before it can be read."""
+        """The filter that gets each batch's digest before the batch can be read."""
         self.forget_all()
 
     def forget_all(self) -> None:

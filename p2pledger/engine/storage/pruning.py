@@ -25,7 +25,7 @@ __all__ = ["allow_shrinking", "delete_blocks", "delete_votes", "number_in", "set
 
 _SLICE_BLOCKS: Final = 64
 _SLICE_BYTES: Final = 2 * 1_048_576
-"""A slice ends with the block that reaches this: votes wait for the disk meanwhile."""
+"""The size at which a slice of deletions ends. Votes wait for the disk while it runs."""
 _SLICE_PAGES: Final = 2_048
 _INCREMENTAL: Final = 2
 _AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"

@@ -51,7 +51,7 @@ from p2pledger.primitives.codec import decode_own, encode_own
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
 MAX_GROUP_BYTES: int = 131_072
-"""Writing a larger group once more would cost more than the syncs that the log saves. The tests set both small."""
+"""The largest group for the log: writing a larger one twice costs more than the saved syncs. Tests set both small."""
 
 _MAGIC: Final = b"p2lrecs\n"
 _FORMAT: Final = 1

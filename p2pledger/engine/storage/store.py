@@ -102,7 +102,7 @@ _NEWEST_VOTES: Final = 8_192
 _CHECKED_PAGES: Final = 8_192
 """Largest file whose pages are checked at start (32 MiB)."""
 _CHUNK: Final = 64
-"""Final blocks read at once when many are asked for, so that nobody else waits long."""
+"""The number of final blocks in one read of a long range, so that other readers do not wait long."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,7 +327,7 @@ class Store:
     # Checks at start
 
     def _check_votes_are_intact(self) -> None:
-        """The newest votes have their checksums, and the index by which ``load`` finds votes has all of them."""
+        """Check the newest votes' checksums, and that the index that ``load`` uses has all of them."""
         self.voted_view()
         [(last,)] = self._votes.rows("SELECT coalesce(max(rowid), 0) FROM votes")
         after = last - _NEWEST_VOTES
@@ -342,7 +342,7 @@ class Store:
             raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
 
     def _check_ends(self) -> None:
-        """The heights of the oldest and the newest final block are known, and so is the identifier of the newest."""
+        """Check the stored heights of the oldest and the newest final block, and the newest one's identifier."""
         newest = self._chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
         if (newest is None) != (self._chain.meta("base") is None):
             raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", "its first height is lost")
@@ -350,7 +350,7 @@ class Store:
             FINALS.open(newest)
 
     def _check_finals(self) -> None:
-        """One final block per height, no gap, each the child of the one below, and the newest ones whole."""
+        """Check that final blocks have consecutive heights and are linked, and that the newest are complete."""
         base = self._chain.meta("base")
         lowest = self._chain.row(FINALS.select + "ORDER BY height LIMIT 1")
         if base is None and lowest is None:
@@ -588,7 +588,9 @@ class Store:
 
     @contextmanager
     def reading(self) -> Iterator[Store]:
-        """This store with a connection of its own, for long reads that others must not wait for. Only read from it."""
+        """Provide this store with a separate connection, for long reads that must not block others. Do not write to
+        it.
+        """
         with closing(Connection(self.directory, CHAIN, read_only=True)) as connection:
             other = shallow_copy(self)
             other._reader = connection
@@ -741,7 +743,7 @@ class Store:
         return None if row is None else _certificate(row)
 
     def voted_view(self) -> int:
-        """How far the vote log reaches. It never decreases, not by pruning either."""
+        """Return the highest view in the vote log. It never decreases, even by pruning."""
         [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
 
@@ -781,7 +783,7 @@ def _replayed_copy(directory: Path) -> Iterator[Path]:
 def _newest_with(
     chain: Connection, directory: Path, stored: BlockRecord | None, *, is_final: bool
 ) -> BlockRecord | None:
-    """The newest final, or not final, among the blocks of the record log and the newest such one in ``chain.db``."""
+    """Return the newest final (or not final) block among those of the record log and of ``chain.db``."""
     records = [record for entry in untransferred(directory, chain) for record in entry.records()]
     final = {record.block for record in records if isinstance(record, FinalRecord)}
     rows = chain.rows(f"{BLOCKS.select}WHERE id IN (SELECT id FROM {OPEN_BLOCKS.name})") if records else []

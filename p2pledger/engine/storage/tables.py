@@ -49,7 +49,7 @@ __all__ = [
 ]
 
 Column = Any
-"""int, str or bytes, as SQLite keeps it."""
+"""A column's value: int, str or bytes."""
 
 _TYPES: Final = frozenset((int, str, bytes))
 
@@ -113,7 +113,7 @@ def row_name(key: Sequence[Column]) -> str:
 
 
 def damage(file: str, table: str, what: str, why: str) -> DamagedStore:
-    """The error for committed data that are not what was written, with the way out for this file."""
+    """Return the error for corrupted committed data, with the remedy for this file."""
     if file == VOTES_FILE:
         hint = VOTES_HINT
     else:
@@ -136,11 +136,11 @@ class Table:
     select: str = field(init=False)
     """The SELECT statement up to the table's name. Append WHERE and ORDER BY."""
     walk: str = field(init=False)
-    """Some rows after a rowid, each led by its own: parameters are that rowid and how many rows."""
+    """The SELECT statement for a page of rows, each led by its rowid. Parameters: the last rowid, and the row count."""
     names: str = field(init=False)
     """All columns, as an INSERT lists them."""
     replace: str = field(init=False)
-    """Writes one row, over the one that is there."""
+    """The statement that writes one row, replacing any existing one."""
 
     def __post_init__(self) -> None:
         names = ", ".join((*self.columns, "checksum"))

@@ -104,7 +104,7 @@ def _table_findings(connection: Connection, table: Table) -> Iterator[Finding]:
 
 
 def _described(connection: Connection, table: Table, row: Sequence[Column]) -> str:
-    """The name of a row; a block's height as well, and the block of a batch, because that is what people look for."""
+    """Return a row's name for a finding, with a block's height or a batch's block."""
     text = table.row_name(row)
     if table is BATCHES and (orderer := _orderer(connection, row[0])) is not None:
         text += f", ordered by block {orderer.id.hex()} at height {orderer.height}"

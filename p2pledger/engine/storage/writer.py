@@ -31,7 +31,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 _INTERVAL_S: Final = 0.2
 """The pause between transfers. After it, a final block is transferred at once: other processes read ``chain.db``."""
 _HURRY_SHARE: Final = 4
-"""A transfer starts without a pause when the ring is filled to one part in this many."""
+"""A transfer starts at once when the ring is at least 1 / ``_HURRY_SHARE`` full."""
 _MAX_RECENT_VOTES: Final = 2_048
 
 

@@ -16,7 +16,7 @@ YEARS: Final = 30
 
 
 def _terms(number: int, **own: str) -> Terms:
-    """No two contracts have the same amount, rate and days."""
+    """Return the terms of one test contract. No two have the same amount, rate and days."""
     month, day = number % 12 + 1, number % 28 + 1
     common = {
         "contractID": f"contract-{number}",

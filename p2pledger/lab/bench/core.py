@@ -55,7 +55,9 @@ class Timing:
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One line: what was done to how many items, by the core at one level, and by its peers in the same rounds."""
+    """One result line: a task and its item count, timed for the core at one level and for its peers in the same
+    rounds.
+    """
 
     section: str
     what: str
@@ -91,7 +93,7 @@ class Environment:
 
 @dataclass(frozen=True, slots=True)
 class Amounts:
-    """How much is done: rounds, accounts of the large state, and a factor for all other amounts."""
+    """The size of a benchmark: its rounds, the accounts of the large state, and a factor for all other amounts."""
 
     rounds: int
     accounts: int

@@ -49,7 +49,7 @@ _MARKET: Final = "TAPE"
 _DAY: Final = START_MS // DAY_MS
 _LAST_MINUTE: Final = 1_439
 _MID_MINUTE_MS: Final = 30_000
-"""When the trades of a minute enter: after a cycle that closes on that minute."""
+"""The offset in its minute at which a trade is entered: after any cycle that closes on that minute."""
 _PER_BLOCK: Final = 2_000
 
 
@@ -122,7 +122,7 @@ def _day(
 
 
 def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int) -> list[Trade]:
-    """Quantities and prices do not depend on the number of members."""
+    """Return the tape's trades. Their quantities and prices do not depend on the number of members."""
     if len(days := sorted({bar.time.partition(" ")[0] for bar in bars})) > 1:
         hint = "Give a folder with the files of one day"
         raise InvalidInput(f"the tape runs from {days[0]} to {days[-1]}", hint=hint, code="bad_tape")

@@ -195,13 +195,13 @@ class _Node:
 
 
 class _Board:
-    """What is known of each payload: its hash, how many nodes have it, and when the last one got it."""
+    """Tracks each payload: its hash, how many nodes have it, and when the last one got it."""
 
     def __init__(self, payloads: Sequence[bytes], others: int) -> None:
         self.hashes = [sha256(payload).digest() for payload in payloads]
         self.others = others
         self.who = [0] * len(payloads)
-        """Which nodes have it: a bit each."""
+        """For each payload, a bit mask of the nodes that have it."""
         self.done_s = [0.0] * len(payloads)
         self.deliveries = 0
         self.delivered = 0

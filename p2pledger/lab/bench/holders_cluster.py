@@ -52,7 +52,7 @@ _POLL_S: Final = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """Of the trades that fell due in a period, until they were final."""
+    """The time to finality of the trades that fell due in a period."""
 
     trades: int
     p50_ms: float

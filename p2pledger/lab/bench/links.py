@@ -1,4 +1,4 @@
-"""Whether shaped links do what their manifest says, without the model that shapes them: ``p2pledger bench links``.
+"""Checks that shaped links match their manifest, independently of the shaping model: ``p2pledger bench links``.
 
 Every node of the manifest is a set of real sessions (TCP and TLS on 127.0.0.1) in this process, with nothing above
 them. Frames carry the time at which they were handed over; whoever gets them looks at the same clock. So

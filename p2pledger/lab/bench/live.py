@@ -75,9 +75,9 @@ from p2pledger.primitives.reasons import Reason
 
 _NEED_OWN_CLUSTER: Final = (CREDIT, NETTING, PROGRAMS, THOUSAND_LEG, ORDERS, MARKET, "cross")
 _OPENING_AMOUNT: Final = 10**12
-"""Of each test asset, for each account. The supply has room for 10,000 runs."""
+"""The opening amount of each test asset for each account. The supply has room for 10,000 runs."""
 _SEEDS_APART: Final = 100_000
-"""Between generators; the seeds of one generator's runs are consecutive."""
+"""The distance between the seeds of two generators. One generator's runs have consecutive seeds."""
 _CONNECT_AHEAD_S: Final = 3.0
 _CONNECT_WITHIN_S: Final = 30.0
 _ANSWER_WITHIN_S: Final = 5.0

@@ -1,4 +1,4 @@
-"""Blocks that bear rules, beside plain ones: the section ``rules`` of ``p2pledger bench core``.
+"""Compares blocks under market rules with plain ones: the section ``rules`` of ``p2pledger bench core``.
 
 The core executes plain transfers in bulk, and with them standing offers and transfers of an asset whose holders need a
 claim. A settlement instruction is executed by the rules in Python, and the bulk path resumes behind it. Here the same

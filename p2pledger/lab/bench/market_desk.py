@@ -63,7 +63,7 @@ MAX_TRANSACTIONS: Final = 120 * 256 * TRANSACTIONS_PER_ROUND // MIX["repos"]
 """Each of the 120 pairs of brokers can have 256 open repos."""
 _DEPOSITORY: Final = account_named(DEPOSITORY)
 _INVESTORS_AT_ONCE: Final = 500
-"""So many are registered in well under a view's timeout."""
+"""The number of investors registered at once, which takes well under a view's timeout."""
 _MAX_OPERATIONS: Final = 128
 _MAX_OPERATION_BYTES: Final = 200
 _SETTLED_AT_ONCE: Final = 16

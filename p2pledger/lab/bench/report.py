@@ -122,7 +122,7 @@ def standalone_svg(figure: str) -> str:
 def _table(rows: Sequence[Mapping[str, Any]]) -> str:
     """Rows with their columns in words, below each figure its interval.
 
-    A page has more room below than beside: few rows of many columns are turned, and a sentence stands below its row.
+    A table with few rows and many columns is transposed, and a sentence is shown below its row.
     """
     if not rows:
         return "<p>No rows yet.</p>"

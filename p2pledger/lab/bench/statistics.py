@@ -60,8 +60,9 @@ def bootstrap(
     confidence: float = 0.95,
     draws: int = _DRAWS,
 ) -> Interval:
-    """The estimate over all runs, and the middle share ``confidence`` of it over ``draws`` draws of as many runs with
-    repetition. Of one run nothing is known about others: then the interval is the estimate itself."""
+    """Return the estimate over all runs, with a bootstrap interval at ``confidence`` from ``draws`` resamples of whole
+    runs. With a single run the interval is just the estimate.
+    """
     if not runs:
         raise InvalidInput("no runs, so no estimate", code="no_samples")
     value = estimate(runs)
@@ -94,7 +95,7 @@ def slope_bound(
     """The slope of a series in the order of time, and the interval in which it lies; ``high`` is the upper bound at
     half of what the interval leaves out, so pass 0.9 for the bound at 95 %.
 
-    What the line leaves unexplained is drawn anew in blocks of neighbours, as many as the cube root of the points says.
+    The residuals are resampled in blocks of neighbours, whose length is the cube root of the number of points.
     """
     line = least_squares(points)
     n = len(points)

@@ -1,4 +1,4 @@
-"""What a settled trade costs on disk, and how long a node takes to come back: ``p2pledger bench storage``.
+"""Measures the disk use per settled trade, and a node's restart time: ``p2pledger bench storage``.
 
 Trades are settled by a cluster of real processes with its data in a folder; then all nodes are stopped, the files of
 one of them are weighed, and the nodes are started again from what is on the disk: they check it, replay what is newer

@@ -25,7 +25,7 @@ _ACTIONS: Final[Mapping[str, Action]] = {"new": "new", "cancel": "cancel", "call
 _SIDES: Final = {"buy": Side.BUY, "sell": Side.SELL, "b": Side.BUY, "s": Side.SELL}
 _TIMES_IN_FORCE: Final = {each.name.lower(): each for each in TimeInForce}
 _QUANTITY: Final = re.compile(r"\d{1,11}(\.\d{1,8}0*)?", re.ASCII)
-"""With all its decimals it fits 64 bits."""
+"""The pattern of a quantity, limited so that it fits 64 bits with all its decimals."""
 _RANGE: Final = re.compile(r"(\d{1,18})(?:-(\d{1,18}))?", re.ASCII)
 
 

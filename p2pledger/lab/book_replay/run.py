@@ -37,7 +37,7 @@ from p2pledger.primitives.text.prices import PRICE_DECIMALS
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_ROWS_AT_ONCE: Final = 64
-"""Their work fits the smallest block."""
+"""The most rows in one transaction. Their work fits the smallest block."""
 _SECURITY, _MONEY = asset_id("CNE100000007@CSDC"), asset_id("CNY@ICBC")
 _VENUE: Final = account_named(VENUE)
 _ACCOUNTS: Final = {side: account_named(name) for side, name in TRADERS.items()}

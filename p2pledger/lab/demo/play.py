@@ -199,7 +199,7 @@ class _Player:
     height: int = 0
     """The height of the last step. No query reads an older state."""
     advanced_height: int = 0
-    """After the last clock change. Unlike a transaction's, its state may stay uncertified while the ledger is idle."""
+    """The height after the last clock change. Unlike a transaction's, its state may stay uncertified while idle."""
     ahead_ms: int = 0
     """How far the clocks of the nodes were set ahead."""
     saved: dict[str, str] = field(default_factory=dict)
@@ -495,7 +495,7 @@ class _Player:
         raise InvalidInput(f"{of['asset']} is no money", code="unknown_asset")
 
     async def _see_proof(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
-        """A counterparty gets the file and checks it alone, with the hash of the genesis and nothing else."""
+        """Check a proof file as a counterparty would: offline, with only the genesis hash."""
         asset = asset_id(of["asset"])
         account, genesis = self._account(of["account"]), self.cluster.genesis
         data = await fetch_holding_proof(client, genesis, account, asset, least_height=self.height)

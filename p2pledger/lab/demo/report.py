@@ -82,7 +82,7 @@ class Report:
     reverted: int = 0
     """Trades that were pending in a block that was left, at the node that their client asked."""
     applied_again: int = 0
-    """Of those, how many became final later."""
+    """The number of reverted trades that became final later."""
     partition: Partition | None = None
 
     @property

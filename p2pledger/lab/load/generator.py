@@ -78,7 +78,7 @@ _window_of: Final = attrgetter("window")
 _BLOCK_FULL: Final = int(Reason.BLOCK_FULL)
 _LATER: Final = frozenset(map(int, (Reason.BUSY, Reason.NOT_READY)))
 _ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)))
-"""Answers after which the node will tell this session the outcome."""
+"""The admission codes after which the node will report the outcome to this session."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +193,7 @@ class _Backlog:
         """A heap."""
         self.is_filled = trio.Event()
         self.sheds = False
-        """The node has lacked capacity, so orders that would be too late make way for younger ones."""
+        """Whether the node has lacked capacity, so that orders that would be too late make way for younger ones."""
 
     def add(self, numbers: Iterable[int], *, sheds: bool = False) -> None:
         self.sheds |= sheds
@@ -281,7 +281,7 @@ class Generator:
         self._next_due_s = next(self._moments, inf)
 
     def _begin_records(self) -> None:
-        """For ``Load``."""
+        """A hook for ``Load``, which starts its per-order records here."""
 
     # --- signing ----------------------------------------------------------------------------------------------------
 
@@ -363,7 +363,9 @@ class Generator:
         return self.sent + sum(1 for _ in takewhile(lambda flight: flight.due_s <= elapsed_s, self._waiting))
 
     async def _give_up(self) -> None:
-        """Clients stop waiting; the connection stays, so a late outcome is still heard."""
+        """Mark orders as given up when their time is over. The connection stays open, so a late outcome is still
+        seen.
+        """
         oldest = forgotten = 0
         while True:
             await trio.sleep(0.25)
@@ -392,7 +394,7 @@ class Generator:
         self.on_forgotten(flight)
 
     def _note_state(self, numbers: Sequence[int], state: State) -> None:
-        """For ``Load``."""
+        """A hook for ``Load``, which records each order's state here."""
 
     def _count_ended(self, count: int) -> None:
         self.pending -= count
@@ -554,7 +556,7 @@ class Generator:
     # --- afterwards -------------------------------------------------------------------------------------------------
 
     async def find_late(self, lookup: Callable[[Sequence[Order]], Awaitable[Sequence[Outcome | None]]]) -> None:
-        """At the end: what clients gave up may be on the ledger after all. Then it is committed, and late."""
+        """After the run, look up the orders that were given up. Those on the ledger count as committed, but late."""
         orders = [flight.order for flight in self.flights.values()]
         for at in range(0, len(orders), _MOST_AT_ONCE):
             for outcome in await lookup(orders[at : at + _MOST_AT_ONCE]):

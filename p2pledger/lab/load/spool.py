@@ -26,7 +26,7 @@ from p2pledger.lab.load.trades import Trade
 
 PREPARATION_S: Final = 40.0
 _MAX_SIGNING_SHARE: Final = 0.25
-"""Of the generator's time while the window is open."""
+"""The largest share of the generator's time that signing may take while the window is open."""
 _BLOCK_ORDERS: Final = 64
 _LENGTH_BYTES: Final = 8
 _values: Final = attrgetter(*(field.name for field in fields(Trade)))

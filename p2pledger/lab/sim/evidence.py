@@ -209,7 +209,7 @@ class Evidence:
     business: set[bytes] = field(default_factory=set)
     """the transactions of the market business (``p2pledger.lab.sim.business``)"""
     changes: list[BlockChanges] = field(default_factory=list)
-    """of each final block, unless the rules version is the first"""
+    """The changes of each final block; empty under rules version 1."""
     is_business_over: bool = False
     hearsay: list[tuple[bytes, int]] = field(default_factory=list)
     """(transaction, height) of what Byzantine nodes reported to clients as final"""

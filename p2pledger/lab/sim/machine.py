@@ -196,7 +196,7 @@ class Machine:
     _needed: int = 0
     _synced: int = 0
     _lazy_group: int = 0
-    """The group for which a late sync is planned."""
+    """The group for which a delayed sync is scheduled."""
     _timer: int = 0
     _workers: list[int] = field(default_factory=lambda: [0] * _WORKERS)
     _seen_height: int = -1
@@ -204,7 +204,7 @@ class Machine:
     _roots: dict[int, bytes] = field(default_factory=dict)
     _votes_sent: set[bytes] = field(default_factory=set)
     _told: set[int] = field(default_factory=set)
-    """Sessions of which the running peer was told."""
+    """The sessions that the running peer has been told about."""
     _timer_ms: int | None = None
     """When the timer is to fire, by its own clock."""
     wire_version: int = WIRE_VERSIONS[0]
@@ -509,7 +509,7 @@ class Machine:
                 self.world.close(connection)
 
     def _sync_if_due(self) -> None:
-        """At once if a vote waits for it; else after a while, once for each group."""
+        """Start a sync at once if a vote waits for it; otherwise schedule one delayed sync for the group."""
         if not self.disk.has_waiting or self.disk.is_syncing or self._is_doomed:
             return
         if self._needed >= self._group:
@@ -600,7 +600,7 @@ class Machine:
         world.at(start_us + cost_us, finish)
 
     def _search(self, effect: Compute, hashes: Callable[[Any], int]) -> None:
-        """A search for a proof of work: done at once, and told when this machine would have been done."""
+        """Run a proof-of-work search at once, and deliver its result when this machine would have finished it."""
         incarnation, result = self.incarnation, effect.run()
 
         def finish() -> None:

@@ -107,7 +107,7 @@ class Scenario:
     orders: int
     clients: int
     offers: int = 0
-    """Standing offers beside the orders: their expiry is a scheduled task."""
+    """The number of standing offers in addition to the orders. Their expiry is a scheduled task."""
     engine: str = "simplex"
     profile: str = "consortium"
     distribution: str = "uniform"

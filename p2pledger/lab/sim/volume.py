@@ -39,7 +39,9 @@ class _File:
 
 
 def _torn(synced: bytes, written: bytes, chance: random.Random) -> bytes:
-    """The draws do not depend on the bytes, which include random salts."""
+    """Return the contents after a torn write. The random draws do not depend on the bytes, which include random
+    salts.
+    """
     share, size_bytes = chance.random(), chance.choice((len(synced), len(written), len(written)))
     data = bytearray(synced[:size_bytes].ljust(size_bytes, b"\0"))
     for start in range(0, min(size_bytes, len(written)), _SECTOR_BYTES):

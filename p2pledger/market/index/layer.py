@@ -13,7 +13,7 @@ BEHIND_ALL: Final = b"\xff" * 129
 Version = tuple[bytes, int, bytes | None]
 """One version of a row: its key, the height from which it applies, and its value."""
 Chunk = tuple[int, int, Sequence[Any]]
-"""A height, the place of the last of some entries in that block's part of a stream, and these entries."""
+"""A height, the position of the chunk's last entry in that block's part of a stream, and the chunk's entries."""
 
 
 class Listed(NamedTuple):

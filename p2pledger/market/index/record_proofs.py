@@ -113,7 +113,9 @@ def _is_own(table: int, key: bytes, names: list[bytes]) -> bool:
 
 
 def _may_read(read: Reading, place: marks.Place) -> bool:
-    """The row of an instruction has a digest of all legs, from which hidden fees could be guessed."""
+    """Return whether a reader may have a record's proof. An instruction's row has a digest of all legs, from which
+    hidden fees could be guessed.
+    """
     scope, books, (table, key) = read.scope, read.books, place
     if scope.reads_all:
         return True

@@ -134,7 +134,7 @@ class Service:
         return validators_in_force(self._follower.version, U64_MAX).signer_of(key) is not None
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
-        """None if this identity is welcome, else the code and the sentence of a refusal."""
+        """Return None if this identity is admitted, else the code and the message of the refusal."""
         if identity.role != CLIENT:
             return "no_node", "this is the index of a node, which talks to clients only"
         return self._admission.judge(identity)

@@ -305,7 +305,9 @@ class Index(IndexReader):
             return self._runs.prune(first) or self._prune_run(first)
 
     def _prune_run(self, base: int) -> bool:
-        """The newest run stays: its height says where the gathered transactions begin."""
+        """Prune one old run of places. The newest stays, since its height shows where the gathered transactions
+        begin.
+        """
         old = "SELECT min(run) FROM runs WHERE height <= ? AND run < (SELECT max(run) FROM runs)"
         [run] = self._writer.execute(old, (base,)).fetchone()
         if run is None:

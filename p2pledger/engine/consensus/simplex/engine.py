@@ -116,7 +116,7 @@ class Simplex(Engine):
         self._out: list[Effect] = []
         self._records: list[Record] = []
         self._ahead: list[Effect] = []
-        """Effects that go before the records of this step."""
+        """The effects that precede this step's ``Persist``."""
         self.counters: Counter[str] = Counter()
         """Counts of ignored inputs, by reason."""
 
@@ -128,7 +128,7 @@ class Simplex(Engine):
         """The newest one; it runs ahead of the tree's final block while blocks are missing."""
         self._unlinked: dict[int, Certificate] = {}
         self._to_finalise: list[int] = []
-        """Views notarised since the last look."""
+        """The views that were notarised since ``_finalise`` last ran."""
 
         # The neighbouring epochs.
         self._ended = False
@@ -137,7 +137,7 @@ class Simplex(Engine):
         self._later = recovered.after(recovered.final, self._epoch + 1)
         self._early = EarlyMessages(2 * len(validators) + 64)
         self._waiting: list[Input] = []
-        """Early messages of the engine before this one, until the start."""
+        """The messages that the previous epoch's engine buffered. They are processed at the start."""
 
         # The current view and its clocks.
         self._pace = Pace(view_timeout_ms, view_timeout_cap_ms)
@@ -257,9 +257,9 @@ class Simplex(Engine):
         return not self._ended and bool(self._unlinked or self._tree.missing)
 
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
-        """The engine of the next epoch, not started yet. It knows what this one kept for it.
+        """The engine of the next epoch, not started yet. It gets the data that this one kept for it.
 
-        That is own votes that the disk remembered, early messages, whether the node has work, and the certificate
+        That data is this node's recovered votes, early messages, whether the node has work, and the certificate
         that ended this epoch.
         """
         assert self._ended, "the last block of the epoch is not final yet"
@@ -414,11 +414,13 @@ class Simplex(Engine):
         return False
 
     def _is_closing(self, height: int) -> bool:
-        """Whether blocks of this height only serve to get the last block of the epoch final."""
+        """Return whether blocks of this height are closing blocks, which only serve to finalise the epoch's last
+        block.
+        """
         return self._last_height is not None and height > self._last_height
 
     def _end(self) -> bool:
-        """[D] The last block of the epoch is final: nothing more is signed in it."""
+        """[D] End the epoch if its last block is final. Nothing more is signed in it."""
         if self._last_height is None or self.final.height < self._last_height:
             return False
         self._ended = True
@@ -572,7 +574,7 @@ class Simplex(Engine):
             held.verdict = checked.ok
 
     def _on_built(self, built: Built) -> None:
-        """[P1] The node's block becomes the proposal: its vote is on the disk before it is on the wire."""
+        """[P1] Turn the node's block into the proposal. Its vote is persisted before it is sent."""
         held = self._rounds.get(built.view)
         if built.view != self._view or held is None or held.build_asked is None:
             self.counters["stale_build"] += 1
@@ -782,7 +784,7 @@ class Simplex(Engine):
         return True
 
     def _nullify(self) -> None:
-        """[P2] The view took too long. Whoever has voted to finalise a view never votes to nullify it."""
+        """[P2] Vote to nullify a view that has timed out, unless this validator has voted to finalise it."""
         held = self._rounds.at(self._view)
         if VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own:
             return
@@ -794,8 +796,8 @@ class Simplex(Engine):
     def _propose(self) -> bool:
         """[P1] Asks the node for a block, if this validator leads the view and there is something to do.
 
-        With work of the node at once. Only to get a notarised parent final: after a grace in which its finalise votes
-        may still arrive, or a network without work would never stop making empty blocks.
+        If the node has work, it asks at once. If the block would only finalise a notarised parent, it first waits for
+        that parent's finalise votes; otherwise an idle network would never stop making empty blocks.
         """
         if self._signer is None or self.leader != self._signer or not self._has_work():
             return False
@@ -869,7 +871,7 @@ class Simplex(Engine):
         return self._tree.linked.get(parent) if right else None
 
     def _base(self) -> bytes:
-        """The block of the final view, handed over or not."""
+        """Return the block of the final view, whether or not it was delivered to the node."""
         return self.final.id if self._final_certificate is None else self._final_certificate.block
 
     def _constants_right(self, header: Header) -> bool:

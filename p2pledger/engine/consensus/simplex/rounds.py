@@ -47,7 +47,7 @@ class Round:
 
 
 class Rounds:
-    """By view, from the one above ``final_view`` on. Only views near the current one hold votes."""
+    """The rounds of the views above ``final_view``. Only views near the current one hold votes."""
 
     __slots__ = ("_network_id", "_rounds", "_validators", "final_view", "top_notarised")
 
@@ -63,7 +63,7 @@ class Rounds:
         return self._rounds.get(view)
 
     def at(self, view: int) -> Round:
-        """That view's round; a new one if nothing was known of it."""
+        """Return a view's round, creating it if needed."""
         held = self._rounds.get(view)
         if held is None:
             held = self._rounds[view] = Round(Tally(self._network_id, self._validators))
@@ -95,7 +95,7 @@ class Rounds:
             del self._rounds[old]
 
     def forget_votes_below(self, view: int) -> None:
-        """Certificates stay, votes of long past views go."""
+        """Drop the votes of views below this one, and keep their certificates."""
         for old, held in self._rounds.items():
             if old < view:
                 held.tally.clear()

@@ -40,7 +40,7 @@ class Pace:
         self.interval_ms = max(1, base_ms // 2)
         """The minimum time between two catch-up replies to one peer, and before the first resend."""
         self.share_ms = max(1, base_ms // 20)
-        """Before a certificate is passed on that all others have probably made themselves."""
+        """The delay before forwarding a certificate that the other validators have probably built themselves."""
         self.silent: set[int] = set()
 
     @property

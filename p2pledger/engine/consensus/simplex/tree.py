@@ -19,7 +19,7 @@ __all__ = ["Link", "Tree"]
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """The way from a certified block down to what was linked before."""
+    """The result of linking a certified block to the blocks that are already linked."""
 
     path: tuple[Block, ...] = ()
     """Newly linked blocks, parents first."""

@@ -20,15 +20,15 @@ _KEPT = {"pow": pow, "pos": pos, "dpos": dpos}
 
 
 def found(branch: core.Branch, genesis: Genesis) -> None:
-    """Writes the engine's first rows; the stakes of the genesis are there already."""
+    """Write the engine's initial rows. The genesis stakes must already be in the state."""
     if genesis.engine in _KEPT:
         _KEPT[genesis.engine].found(branch, genesis)
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
-    """Keeps the engine's rows for the block of ``header``, on the state after its parent.
+    """Update the engine's rows for the block of ``header``, on the state after its parent.
 
-    PeerFault where the header cannot stand there: an engine has refused it before it comes to execution.
+    Raises PeerFault for an invalid header, which an engine would have rejected before execution.
     """
     if spec.engine in _KEPT:
         _KEPT[spec.engine].open_block(branch, header, spec)

@@ -133,7 +133,7 @@ class Schedule:
     seed: bytes
     epoch: int
     delegates: tuple[Delegate, ...]
-    """Who serves in ``epoch``, by key, with what they did in it."""
+    """The delegates of ``epoch``, sorted by key, with their records in it."""
     commitments: tuple[tuple[int, bytes, bytes], ...]
     """(round, key, commitment), not opened yet."""
     revealed: tuple[tuple[bytes, bytes], ...]
@@ -166,7 +166,7 @@ class Schedule:
         return slot // self.parameters.delegates // self.parameters.epoch_rounds
 
     def serving(self, slot: int) -> tuple[bytes, ...]:
-        """The keys, in order, that serve in the epoch of a slot, if the next block is there."""
+        """Return the ordered keys of the delegates in a slot's epoch, assuming that the next block is in that slot."""
         epoch = self.epoch_of(slot)
         if epoch <= self.epoch:
             return tuple(delegate.key for delegate in self.delegates)
@@ -184,7 +184,9 @@ class Schedule:
         return self._with_silence(slot, is_over=slot // self.parameters.delegates > self.round)
 
     def _with_silence(self, end: int, *, is_over: bool) -> tuple[Delegate, ...]:
-        """The records with the slots up to ``end`` missed and, if the round is over, its unopened commitments."""
+        """Return the records with the slots up to ``end`` counted as missed and, after a round, its withheld
+        secrets.
+        """
         records = {delegate.key: delegate for delegate in self.delegates}
         for gap in range(self.slot + 1, end):
             owner = self.producer(gap)
@@ -233,7 +235,7 @@ def found(branch: core.Branch, genesis: Genesis) -> None:
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
-    """PeerFault ``malformed``, ``bad_slot``, ``wrong_order`` or ``bad_reveal`` for a block that cannot stand here."""
+    """Update the schedule for a block. PeerFault ``malformed``, ``bad_slot``, ``wrong_order`` or ``bad_reveal``."""
     before, slot, key = Schedule.read(branch, spec.parameters), header.view, header.proposer
     values = decode(header.proof, limit_bytes=MAX_PROOF_BYTES, what="proof")
     proof = Fields(values, what="proof", count=3)
@@ -284,7 +286,7 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
 
 
 def _elected(state: Readable, records: Sequence[Delegate], count: int) -> tuple[bytes, ...]:
-    """The keys, in order, of those who serve next, after an epoch with these records."""
+    """Return the ordered keys of the next epoch's delegates, given the records of the last epoch."""
     last = set(suspended(records))
     books = Books(state)
     if records and is_ranking(books):

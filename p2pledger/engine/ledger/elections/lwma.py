@@ -1,4 +1,4 @@
-"""How hard the next block must be, so that blocks come at the rate that was agreed: LWMA-1, in exact integers.
+"""The difficulty adjustment that keeps blocks at the target rate: LWMA-1, in exact integers.
 
 zawy12, "LWMA difficulty algorithm", github.com/zawy12/difficulty-algorithms, issue 3. The next difficulty is the mean
 of the last N, times the wanted interval over a mean of the last N intervals in which the newest weighs N and the

@@ -1,5 +1,4 @@
-"""Proof of work: whoever finds a header with a small hash may write the block, and how small it must be follows the
-rate.
+"""Proof of work: a header with a small enough hash wins the block, and the target adapts to the block rate.
 
 S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System", 2008. A header wins if its double SHA-256, read as a
 256-bit number, is at most the *target*; a difficulty D means that one hash in D does:

@@ -53,7 +53,9 @@ class StakeTotal(PartRow):
 
     @property
     def is_filling(self) -> bool:
-        """Whether the list is too short to show which stakes produce. A simulated block leaves it one key short."""
+        """Whether too few producers are recorded to show which stakes produce. A simulated block leaves it one key
+        short.
+        """
         return len(self.producers) < _RECENT_BLOCKS - 1
 
 

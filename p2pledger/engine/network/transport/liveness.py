@@ -28,7 +28,7 @@ _TCP_INFO: Final = struct.Struct("=8B13I")
 
 
 def keep_alive(sock: socket.socket) -> None:
-    """Let the kernel ask a silent connection whether somebody is there. It costs nothing on loopback."""
+    """Enable TCP keep-alive probes. They cost nothing on loopback."""
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (("TCP_KEEPIDLE", 10), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
         if hasattr(socket, name):  # Linux

@@ -156,7 +156,7 @@ def _address_of(sock: socket.socket) -> str:
 
 
 def _system_reason(error: OSError) -> str:
-    """The system's own words: Trio wraps them, and puts the attempts at several addresses into a group."""
+    """Return the operating system's error message. Trio wraps it, and groups the attempts at several addresses."""
     inner = leaves(error.__cause__ or error)[0]
     if isinstance(inner, OSError) and not isinstance(inner, socket.gaierror) and inner.errno:
         return os.strerror(inner.errno)

@@ -53,8 +53,7 @@ QUEUE_LIMIT_BYTES: Final = 16 * 1_048_576
 _WRITE_BYTES: Final = 262_144
 """Bytes after which a write takes no more frames."""
 _EARLY_US: Final = 500
-"""How much too early a frame may arrive over a modelled link. Sleeping ends up to a millisecond late: so it is on time
-on average."""
+"""How early a frame may arrive over a modelled link. Sleeps end up to 1 ms late, so it is on time on average."""
 _HUNG_UP: Final = "the other end closed the session"
 
 
@@ -110,7 +109,7 @@ class Session:
         self._writes: tuple[int, int] | None = None
         """Frames and bytes of the write that has begun and that the socket has not taken as a whole."""
         self._sent: trio.Event | None = None
-        """Set when the queue has become shorter; there while somebody waits for that."""
+        """Set when the queue shrinks. It exists only while a task waits for that."""
         self._reading = trio.CancelScope()
         self._writing = trio.CancelScope()
         self._watching = trio.CancelScope()
@@ -124,7 +123,7 @@ class Session:
         self.clock_us: Callable[[], int] | None = None
         """The clock for arrival times, when tracing."""
         self.begun_us: list[int] = []
-        """When the first bytes of each payload came that is now being delivered; empty without a clock."""
+        """The arrival time of the first bytes of each payload being delivered; empty without a clock."""
         self._first_us = 0
         """When the first bytes of the incomplete frame came."""
         self._poller: Poller | None = None
@@ -169,7 +168,7 @@ class Session:
             self._stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
 
     def shape(self, link: Link | None) -> None:
-        """From now on what is sent goes over a modelled link, or over none; what is under way goes on as it is."""
+        """Send future frames over a modelled link, or over none. Frames in flight are not affected."""
         self._link = link
         self._departed_us = _now_us()
         self._wake()
@@ -435,7 +434,7 @@ class Session:
 
 
 def _now_us() -> int:
-    """Rounded: a deadline in these units that has come must not look as if it were a microsecond away."""
+    """Return the time in microseconds, rounded so that a deadline that has come does not seem a microsecond away."""
     return round(trio.current_time() * 1_000_000)
 
 

@@ -59,7 +59,7 @@ _FIRST_RETRY_S: Final = 0.1
 _LAST_RETRY_S: Final = 3.0
 """Longest pause between two calls."""
 _SHUNNED: Final = ("shunned", "this node is configured to block that peer")
-"""Code and sentence for nodes with which there is to be no session."""
+"""The code and the message with which a shunned node is refused."""
 MAX_HANDSHAKES: Final = 64
 """Most handshakes with callers at the same time; the others wait."""
 _TURN_WITHIN_S: Final = 10.0
@@ -79,7 +79,7 @@ class _Called:
 
 
 class Sessions:
-    """Listens, dials, and tells ``deliver`` what happens; see above.
+    """Listens, dials, and passes the sessions' events to ``deliver`` (see the module's docstring).
 
     ``deliver`` takes events in order and may wait: then nothing more is read from that peer. For each session it gets
     SessionOpened, any number of Received, SessionClosed; when the node stops, the rest may be missing.
@@ -359,7 +359,7 @@ class Sessions:
         caller: Caller | None = None,
         opened: Callable[[], None] | None = None,
     ) -> None:
-        """One session from its handshake to its end. Errors are those of open_session.
+        """Run one session from its handshake to its end. Raises the errors of ``open_session``.
 
         ``met`` gets the node key of the other end as soon as it is proved, whether there will be a session or not.
         ``opened`` is called when the handshake has succeeded.

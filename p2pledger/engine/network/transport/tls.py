@@ -1,4 +1,4 @@
-"""TLS over a socket, with as little between the two as can be.
+"""A thin TLS layer over a non-blocking socket.
 
 OpenSSL works on two buffers in memory, one for ciphertext that came and one for ciphertext that is to go; this file
 carries bytes between the buffers and a socket that does not block. So reading costs one system call however many
@@ -47,8 +47,8 @@ _WRITE_BYTES: Final = 131_072
 _RECORD_BYTES: Final = 16_384
 """Most that one record carries (RFC 8446, section 5.1): OpenSSL hands out one record at a time."""
 KEY_LIMIT_BYTES: Final = 2**38
-"""Most that one key may encipher: a little less than 2**24.5 full records, the bound of RFC 8446, section 5.5, for
-AES-GCM. What wears the key are blocks of 16 bytes, so smaller records count by their bytes, and by two blocks more."""
+"""The most bytes that one key may encrypt: a little less than 2**24.5 full records, the bound of RFC 8446, section 5.5,
+for AES-GCM. The limit counts 16-byte blocks, so a smaller record counts as its bytes plus two blocks."""
 _RECORD_WEAR_BYTES: Final = 32
 _DRAIN_LIMIT_BYTES: Final = 4 * 1_048_576
 _ANSWERS_LIMIT_BYTES: Final = 65_536
@@ -81,14 +81,14 @@ class TlsStream:
         self._plain: memoryview | None = None
         """What was given to ``write`` and is not enciphered yet."""
         self._rest: memoryview | None = None
-        """Ciphertext that the socket has not taken yet. It goes before what is in the buffer, and that before plain."""
+        """Ciphertext that the socket has not taken yet. It is sent first, then the output buffer, then ``_plain``."""
         self._fault: ssl.SSLError | None = None
         """The error of the next record, to be raised after the earlier records have been returned."""
         self._has_ended = False
         self._answers_bytes = 0
         """The bytes of TLS replies that reads have queued since the socket was last drained."""
         self.enciphered_bytes = 0
-        """What the key of this direction has carried, as ``KEY_LIMIT_BYTES`` counts."""
+        """The bytes encrypted with this direction's key, counted as for ``KEY_LIMIT_BYTES``."""
 
     @property
     def socket(self) -> socket.socket:

@@ -169,7 +169,7 @@ def _failures(
 ) -> dict[str, Any]:
     """How many slots failed at the capacity, and the exact bound at 95 %; confirmed with many blocks unless quick.
 
-    Of all probes there: those that passed are those without a failure.
+    It counts all probes at that size, since those that passed had no failure by definition.
     """
     if settings.quick:
         here = [row for row in rows if row["size_bytes"] == capacity and row["blocks"] is not None]

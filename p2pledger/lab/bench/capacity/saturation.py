@@ -1,4 +1,4 @@
-"""A saturated network: how soon full blocks follow each other, part (a) of the definition."""
+"""Measures the interval between full blocks in a saturated network: part (a) of the definition."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class Saturated:
 
     @property
     def orders_per_block(self) -> float:
-        """How many a full block holds, beside the frames of its batches."""
+        """Return the number of orders in a full block, allowing for the overhead of its batches."""
         batches = fmean(block.batches for block in self.times if block.size_bytes >= FULL * self.size_bytes)
         return max(self.size_bytes / 2, self.size_bytes - BATCH_OVERHEAD_BYTES * batches) / self.order_bytes
 
@@ -106,7 +106,7 @@ class Saturated:
 
     @property
     def carried_per_s(self) -> float | None:
-        """Orders a second in all blocks, full or not; None of fewer than two blocks."""
+        """Return the orders per second over all blocks, full or not; None with fewer than two blocks."""
         if len(self.times) < 2:
             return None
         carried = sum(block.size_bytes - BATCH_OVERHEAD_BYTES * block.batches for block in self.times[1:])

@@ -81,7 +81,7 @@ class CapacityCheck:
     validators: int
     capacity: Capacity
     simulated_p99_ms: float | None
-    """At the modelled capacity."""
+    """The simulated 99th percentile at the modelled capacity."""
     modelled_throughput_per_s: int
     """The rate at which the first resource is full."""
     simulated_throughput_per_s: int

@@ -64,7 +64,7 @@ class Sample:
     trade_bytes: float
     blocks: int
     usage: Usage
-    """Of the mean validator."""
+    """The usage of the mean validator."""
 
     def percentile_ms(self, share: float) -> float:
         return percentile(self.latencies_ms, share)

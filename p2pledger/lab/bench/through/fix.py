@@ -26,7 +26,7 @@ from p2pledger.services.fix.settings import Settings
 
 _COMP_ID: Final = "BENCH"
 _MAX_OPEN_REQUESTS: Final = 1_024
-"""Two of the gateway's rounds."""
+"""The most open requests: two of the gateway's rounds."""
 _ACCOUNT, _CL_ORD_ID, _ORDER_QTY, _ORD_TYPE, _ORIG_CL_ORD_ID, _PRICE = 1, 11, 38, 40, 41, 44
 _SIDE, _SYMBOL, _TEXT, _TRANSACT_TIME, _EXEC_TYPE = 54, 55, 58, 60, 150
 _EXECUTION_REPORT, _REJECTED, _LIMIT = "8", "8", "2"

@@ -17,7 +17,7 @@ MIN_PAIRS: Final = MIN_RUNS
 RESERVE_S: Final = 5.0
 """The end of the budget, which is kept for stopping a cluster and writing the report."""
 _MIN_RUNS: Final = MIN_SEARCH_RUNS + 2 * MIN_PAIRS + 2
-"""The search, the confirmation, and one other rate for both lines of the plot."""
+"""The fewest runs: the search, the confirmation, and one other rate for both lines of the plot."""
 _WANTED_RUNS: Final = 40
 _MAX_WINDOW_S: Final = 30.0
 _SIGNED_PER_S: Final = 15_000

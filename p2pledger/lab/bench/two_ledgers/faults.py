@@ -34,7 +34,7 @@ from p2pledger.services.relay.views import votes_on
 
 _T = TypeVar("_T")
 _VALIDATORS: Final = 5
-"""One may be down, both before and after another is voted out."""
+"""The number of validators that allows one to be down, both before and after another is voted out."""
 _EPOCH_BLOCKS: Final = 16
 _ROUND_TRADES: Final = 40
 _MIN_ROUNDS: Final = 6

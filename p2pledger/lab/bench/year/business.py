@@ -45,7 +45,7 @@ BROKERS: Final = tuple(f"broker-{number + 1}" for number in range(16))
 VENUE: Final = "VENUE-A"
 _DEPOSITORY, _ISSUER, _LENDER = "CSDC", "issuer", "lender"
 _SHORT_SELLERS: Final = ("short-1", "short-2")
-"""They fail on alternate days, so that a day's fails cannot use the units that cure those of the day before."""
+"""The short sellers. They fail on alternate days, so one day's fails cannot use the units that cure the last day's."""
 SERVICE_MEMBERS: Final = (
     MemberPlan("company", ("issuer",)),
     MemberPlan("exchange", ("venue",)),
@@ -78,7 +78,7 @@ _MIN_ROUNDS: Final = 3
 _OPERATIONS_PER_TRANSACTION: Final = 32
 _VALID_HEIGHTS: Final = 50
 _MAX_REPOS: Final = 400
-"""In a day. More would exceed the open repos that the eight master agreements may have."""
+"""The most repos in a day. More would exceed the open repos that the eight master agreements may have."""
 _OPENING_UNITS, _OPENING_CASH = 10**10, 10**16
 _COUPON: Final = 150
 _REPO_UNITS, _REPO_CASH, _REPO_INTEREST = 500, 3_650_000, 200
@@ -143,7 +143,7 @@ class Business:
         self.last_repo = b""
         self.keys = dict(consortium.member_keys)
         self.last_signed: dict[tuple[str, ...], Transaction] = {}
-        """By its signers."""
+        """The last signed transaction, by its signers."""
 
     def date_of(self, day: int) -> int:
         return self._dates[day]

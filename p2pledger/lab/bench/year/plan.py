@@ -38,7 +38,7 @@ class Plan:
     index: bool = True
     measure_every: int = 0
     runs: int = 3
-    """Of each restart in the comparison."""
+    """The number of runs of each restart in the comparison."""
     seed: int = 1
 
     def check(self, folder: Path) -> None:

@@ -49,7 +49,7 @@ from p2pledger.primitives.reasons import Reason
 
 _RECORDS_PER_COMMIT: Final = 1_000
 _FINAL_WITHIN_MS: Final = 60_000
-"""By the node's clock."""
+"""The time limit for finality, by the node's clock."""
 
 
 @dataclass(slots=True)

@@ -112,7 +112,7 @@ def skeleton_of(name: str) -> bytes:
 
 
 class Refused(Exception):
-    """A transaction is refused or fails: code and operation of its receipt."""
+    """Raised when a transaction is refused or fails, with the code and the operation of its receipt."""
 
     def __init__(self, code: int, operation: int = WHOLE) -> None:
         super().__init__(code, operation)
@@ -614,7 +614,7 @@ class Books:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """What one final block did, according to these books."""
+    """The effect of one final block, according to the reference ledger."""
 
     height: int
     block: bytes

@@ -1,7 +1,7 @@
 """Conservation: nothing is created or lost on the way, neither by the blocks nor in the rows of any honest node.
 
-Two recounts. Of the final blocks: what they issue less what they redeem is what the second books hold. Of the rows of
-each node's newest state: what the assets say is in circulation, and what has come from other registers less what has
+Two recounts. Of the final blocks: what they issue less what they redeem is what the reference ledger holds. Of the rows
+of each node's newest state: what the assets say is in circulation, and what has come from other registers less what has
 gone there, is what the holdings hold; what goes out of a register of an instrument comes into another; and the locked
 part of each holding is the sum of its locks and encumbrances.
 """

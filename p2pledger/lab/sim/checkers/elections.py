@@ -75,7 +75,7 @@ def lwma(window: list[tuple[int, int]], interval: int, size: int) -> int:
 
 @dataclass(slots=True)
 class Turns:
-    """simplex (whose leaders follow from the view) and poa: nothing is kept."""
+    """Simplex (whose leaders follow from the view) and proof of authority. Neither keeps any rows."""
 
     engine: str
 
@@ -94,7 +94,7 @@ class Turns:
 
 @dataclass(slots=True)
 class Work:
-    """pow."""
+    """The reference election for proof of work."""
 
     interval_ms: int
     size: int
@@ -117,7 +117,7 @@ class Work:
 
 @dataclass(slots=True)
 class Stakes:
-    """pos."""
+    """The reference election for proof of stake."""
 
     size: int
     depth: int
@@ -155,7 +155,7 @@ class Stakes:
 
 @dataclass(slots=True)
 class Delegation:
-    """dpos, slot after slot."""
+    """The reference election for delegated stake, computed slot by slot."""
 
     width: int
     rounds: int

@@ -1,8 +1,8 @@
-"""Validity: the final chain is what the rules make of it, and clients are told nothing else.
+"""Validity: the final chain follows the rules, and clients are told only its outcomes.
 
-The second books execute the final chain. Every receipt that an honest node stored must be theirs, every row of its
-newest state, every root in a header; no transaction executes twice; and whatever a client was told is final must stand
-in the final chain of the end, at that height and with that outcome.
+The reference ledger executes the final chain. It must reproduce every receipt that an honest node stored, every row of
+its newest state, every root in a header; no transaction executes twice; and whatever a client was told is final must
+stand in the final chain of the end, at that height and with that outcome.
 """
 
 from __future__ import annotations
