@@ -8,7 +8,7 @@ nothing). In each slot each row has one lot:
 
 The modifier was fixed ``modifier_depth`` blocks before, so nothing that the producer chooses now, neither the content
 of its block nor its time within the slot, changes its luck; and nobody hashes, for there is one lot in a slot. What is
-left is *grinding*: who wins a slot may leave it empty and thereby choose between modifiers for ``modifier_depth``
+left is *grinding*: a slot's winner may leave it empty and thereby choose between modifiers for ``modifier_depth``
 blocks later, one bit for each block that it forgoes. Producing consumes the coin-age: the row starts again at this
 height. A chain's weight is the coin-age consumed in it.
 

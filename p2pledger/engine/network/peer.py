@@ -15,8 +15,8 @@ Around the node it keeps
 What nodes say to each other about blocks, and how one that is behind catches up, depends on the family of consensus:
 ``voting.py`` and ``heaviest.py`` answer the same questions (``block_exchange.py``).
 
-Whoever sends what no honest node sends (malformed bytes, bad signatures) is disconnected; who sends blocks that are
-refused, when it does so repeatedly (``peer_scores.py``). The reason is logged. Nobody gets answers without bound
+A peer that sends what no honest node sends (malformed bytes, bad signatures) is disconnected, and so is one that
+repeatedly sends invalid blocks (``peer_scores.py``). The reason is logged. Nobody gets answers without bound
 (``rate_limits.py``).
 """
 

@@ -8,9 +8,9 @@ What follows from that:
 * **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
   are checked by then, and travel together with all that came meanwhile. Under steady load a block that would only carry
   its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
-* **Verdicts** are for the present view: who answers later has nothing to vote for any more.
+* **Verdicts** are for the present view: a later verdict can no longer lead to a vote.
 * **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
-  lane. Who cannot execute it, or gets another root, is not of one mind with a quorum, and stops.
+  lane. A node that cannot execute it, or gets another root, disagrees with a quorum, and stops.
 * **Epochs.** Each has validators and an engine of its own. The next engine begins when the last block of the epoch is
   final and executed here. Blocks may be needed above that one to get it final; they only carry votes, are no part of
   the chain, and vanish. While a change of the validators waits, blocks are made until its epoch is there.

@@ -1,7 +1,7 @@
 """Answers questions about the past from the index (docs/reference/protocol/queries.md).
 
-Clients come over sessions of the same kind as to the node, and are let in by the same rules. Who may read what of an
-account decides ``Reader`` (``market/reading/readers.py``), by the newest state of the index.
+Clients come over sessions of the same kind as to the node, and are let in by the same rules. ``Reader``
+(``market/reading/readers.py``) decides who may read an account's data, by the newest state of the index.
 
 What a node answers about its newest state, the index answers about the state after any block: ``at`` carries the same
 questions, and ``moment`` finds the block for a time or a day.

@@ -1,4 +1,4 @@
-"""Proof of stake by coin-age: stake that has waited long may write a block, and waits anew.
+"""Proof of stake by coin-age: older stake is more likely to win a block, and winning resets its age.
 
 S. King, S. Nadal, "PPCoin: Peer-to-Peer Crypto-Currency with Proof-of-Stake", 2012. Each stake is a row with an amount
 and the height since which it waits. Its *coin-age* at height h is the amount times the heights that it has waited, of

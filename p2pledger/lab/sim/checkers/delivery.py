@@ -1,7 +1,7 @@
 """Delivery: each submission gets one outcome, and a client's status updates come in a possible order.
 
 That a transaction is settled comes in a session as often as it was handed in there, and no oftener; what is told must
-be true besides (that is for validity to say). Who follows its orders hears in a session, in this order:
+be true besides (that is for validity to say). A client that follows its orders hears in a session, in this order:
 
     pending (1)  ->  reverted (2)  ->  pending ...  ->  confirmed (3)  ->  settled
 
