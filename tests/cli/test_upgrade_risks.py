@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger import InvalidInput, accept_risk, sync
+from p2pledger import Draft, InvalidInput, accept_risk, sync
 from p2pledger.engine.network.peer_reports import PeerReports
 from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -48,14 +48,24 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         assert run("proposal", "vote", 1, "no", "--by", "VENUE-B").code == 0
         assert "the ledger would halt" in run(*vote, "--accept-risk").talk
 
-        market = cluster.ledger().market
+        raw = "tx", "raw", "cast-vote", "--by", "CSDC", "--proposal", 1, "--ranking", 1
+        draft = tmp_path / "vote.draft"
+        assert run(*raw, "--draft", draft).code == 0
+        assert run("draft", "sign", draft, "CSDC").code == 0
+        for words in (raw, ("draft", "send", draft)):
+            assert run(*words, "--json").values["code"] == "risk_not_accepted"
+
+        ledger = cluster.ledger()
+        market = ledger.market
         options = [{"name": "yes", "changes": [ActivateRules(6).encode().hex()]}]
         for call in (
             lambda: market.cast_vote(by="CSDC", proposal=1, ranking=[1]),
             lambda: market.propose(by="CSDC", title="again", options=options),
+            lambda: ledger.submit(Draft.load(draft)),
         ):
             with pytest.raises(InvalidInput, match="would halt") as risk:
                 call()
             assert risk.value.code == "risk_not_accepted"
         with accept_risk():
             market.cast_vote(by="CSDC", proposal=1, ranking=[1]).check()
+        assert run("draft", "send", draft, "--accept-risk", "--json").values["reason"] == "voted_twice"

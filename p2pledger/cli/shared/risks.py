@@ -15,13 +15,13 @@ AcceptRiskOption = Annotated[
 ]
 
 
-def confirm(risks: Sequence[str], *, is_accepted: bool) -> None:
+def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --accept-risk") -> None:
     """Raise InvalidInput ``risk_not_accepted`` if there are risks; only warn of those that are accepted."""
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.display import visible
 
     if risks and not is_accepted:
-        hint = "Nothing was done. Remove the cause, or pass --accept-risk"
+        hint = f"Nothing was done. Remove the cause, or {override}"
         raise InvalidInput(visible("; ".join(risks)), hint=hint, code="risk_not_accepted")
     for risk in risks:
         warn(risk)

@@ -10,6 +10,7 @@ import typer
 from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import DraftOption, tell_draft
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption, ended
 from p2pledger.cli.trading import posted_drafts
 
@@ -111,7 +112,7 @@ def merge(
 
 @app.command()
 @command
-def send(file: FileArgument, sending: PlainSending) -> None:
+def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOption = False) -> None:
     """Send a fully signed draft, and wait until it is final. Sending it again is safe.
 
     \b
@@ -121,12 +122,14 @@ def send(file: FileArgument, sending: PlainSending) -> None:
 
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.api.drafts import Draft
+    from p2pledger.client.api.upgrade_risks import upgrade_risks
 
     remote = Remote(sending.directory)
     draft = Draft.load(file, _names_of_members(sending.directory)).check(remote.consortium.genesis.network_id)
 
     async def run() -> Ending:
         async with remote.connect(node=sending.node) as client:
+            confirm(await upgrade_risks(client, draft.transaction.operations, warn), is_accepted=accept_risk)
             return await ended(client, draft.transaction, draft.signed, simulate=False, timeout_s=sending.timeout)
 
     ending = trio.run(run)

@@ -25,6 +25,7 @@ from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.risks import confirm, warn
 from p2pledger.cli.shared.sending import Sending, finish
 from p2pledger.client.api.amendments import AMENDING, note_on_omitted_terms, with_present_terms
 from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
@@ -252,6 +253,7 @@ def send_operation(
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.api.expiry import with_expiry
     from p2pledger.client.api.outcomes import object_of
+    from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
     from p2pledger.primitives.market.instructions import Instruct
     from p2pledger.primitives.notation.operations import operation_of
@@ -288,6 +290,8 @@ def send_operation(
     async def run() -> tuple[Operation, Ending, str, TradingOrderLine | None]:
         async with remote.connect(asker, node) as client:
             operation, names = await asked_for(client)
+            override = "write a --draft and send it with 'draft send --accept-risk'"
+            confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
             payer, keypairs = await _signing(client, remote, operation, names, sign)
             transaction = await client.draft((operation,), payer, max_fee=max_fee)
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)

@@ -25,6 +25,7 @@ from p2pledger.client.api.references import TYPED, completed, record_named, with
 from p2pledger.client.api.resolver import Resolver
 from p2pledger.client.api.shared_reads import Asked, ReadAhead
 from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.engine.rpc.failover import answered
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 _TRADE: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
-_MAY_UPGRADE: Final = ("propose", "cast_vote", "activate_rules")
 _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
 _OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
@@ -235,9 +235,7 @@ class LedgerBase:
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
                 return Intent((), bytes(32), (), once, digest, request)
             sources = [each.source for each in made if isinstance(each, Transfer)]
-            if len(sources) < len(made) and any(name.replace("-", "_") in _MAY_UPGRADE for name, _ in plain):
-                from p2pledger.client.api.upgrade_risks import confirm_upgrades
-
+            if len(sources) < len(made):
                 await confirm_upgrades(self.client, made)
             accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)

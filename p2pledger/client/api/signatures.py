@@ -9,6 +9,7 @@ import trio
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.ledger_base import LedgerBase, Written, drafted
+from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.keys import Recovery
@@ -53,7 +54,9 @@ class SignatureCalls(LedgerBase):
         Raises InvalidInput ``unsigned``, naming the missing signers, or the errors of ``Client.submit_and_wait``.
         """
         draft.check(self.client.genesis.network_id)
-        [outcome] = await self.client.submit_and_wait([draft.signed], timeout_s=timeout_s)
+        signed = draft.signed
+        await self._answered(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
+        [outcome] = await self.client.submit_and_wait([signed], timeout_s=timeout_s)
         return outcome
 
     @checked

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 _PATIENCE_S: Final = 5.0
 _MAX_NAMED: Final = 10
+_MAY_UPGRADE: Final = frozenset({"Propose", "CastVote", "ActivateRules"})
+"""By name, so that other operations do not load their modules."""
 _log: Final = logging.getLogger("p2pledger")
 _is_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
 
@@ -61,7 +63,9 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
 
     Every supporting vote counts, since the deciding one may come from a release without this check.
     """
-    if client.genesis.engine != "simplex" or not (version := await _supported_version(client, operations)):
+    if client.genesis.engine != "simplex" or _MAY_UPGRADE.isdisjoint(type(each).__name__ for each in operations):
+        return []
+    if not (version := await _supported_version(client, operations)):
         return []
     validators = await _newest_validators(client)
     releases = await _releases(client, {seat.key for seat in validators.members})

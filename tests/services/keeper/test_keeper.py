@@ -24,7 +24,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import NoteLine
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.keeper import tickets
-from p2pledger.services.keeper.register import FILE, open_store
+from p2pledger.services.keeper.register import FILE, Register, open_store
 from tests.client.confidential.cheap import pool_keys, viewing_key
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
 from tests.client.confidential.test_wallet import code_of
@@ -75,6 +75,21 @@ async def test_the_markets_rules_hold_inside_the_pool(asset):
         before = (await ledger.holdings(B))[asset]
         assert [outcome.ok for outcome in await ledger.withdraw_notes(B, asset)] == [True]
         assert [(await ledger.holdings(B))[asset] - before, await desk.held(B, asset)] == [50, 0]
+
+
+@pytest.mark.slow
+async def test_a_register_that_was_read_under_a_wrong_clock_notices_a_freeze(tmp_path):
+    async with open_desk(BOND) as desk:
+        (await desk.ledger.enter_pool(A, BOND, 100)).check()
+        keeper, now_ms = desk.account("CSDC"), await desk.ledger.clock_ms()
+        async with desk.cluster.connect("CSDC", "CSDC", oversees=True) as client:
+            with open_store(tmp_path / "store", keeper) as db:
+                register = Register(db, client, keeper, [])
+                await register.follow(now_ms + DAY_MS)
+                [note] = db.execute("SELECT id FROM notes").fetchone()
+                (await desk.ledger.market.freeze_notes(**ORDER, asset=BOND, notes=[note.hex()])).check()
+                await register.follow(now_ms)
+                assert db.execute("SELECT id FROM notes WHERE is_frozen").fetchall() == [(note,)]
 
 
 @pytest.mark.slow

@@ -1,6 +1,7 @@
 """Two real networks of one validator each: the parties' calls, the relayer, and the commands."""
 
 import json
+import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -17,6 +18,7 @@ from p2pledger.client.api.client import TimedOut
 from p2pledger.cluster.readers import decision
 from p2pledger.market.features.cross_ledger import voting
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
@@ -130,6 +132,32 @@ async def test_nobody_earmarks_over_a_link_that_has_lapsed_unnoticed_or_is_about
         await pair.clusters["cash"].fast_forward("3d")
         with pytest.raises(InvalidInput, match="the link of cash to securities is lapsed; a vote on cash"):
             await LinkedLedgers(linked.ledgers).earmark(short, "securities")
+
+
+async def test_nobody_earmarks_over_a_link_with_other_validators_or_too_short_a_trust_period():
+    async with linked_clusters(relay=False, **SMALL) as pair:
+        linked, cash = pair.ledgers, pair.ledgers["cash"]
+        link = LinkLedger(name="securities", **(await linked.describe("securities")).link_fields())
+
+        async def renew(change: LinkLedger) -> None:
+            [voter] = [account_named(seat.name) for seat in cash.client.genesis.validators]
+            proposal = Propose(voter, os.urandom(16), "Renew", (Option("yes", (change.encode(),)),))
+            for operations in ([proposal], [CastVote(voter, proposal.id, (1,))]):
+                (await cash.client.transact(operations, *await cash.signing(operations))).check()
+
+        async def earmark():
+            return await LinkedLedgers(linked.ledgers).earmark(await linked.terms(*SALE), "securities")
+
+        other = Keypair.from_seed(bytes(32)).public_key
+        await renew(replace(link, validators=(replace(link.validators[0], key=other),)))
+        with pytest.raises(InvalidInput, match="the link of cash to securities does not name the validators"):
+            await earmark()
+        await pair.clusters["cash"].fast_forward("2d")
+        await renew(replace(link, trust_period_s=86_400))
+        with pytest.raises(InvalidInput, match="the link of cash to securities has a trust period that is shorter"):
+            await earmark()
+        await renew(link)
+        (await earmark()).check()
 
 
 async def test_a_relayer_whose_clock_is_ahead_refuses_no_trade_of_its_payer(monkeypatch):

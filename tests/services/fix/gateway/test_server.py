@@ -1,6 +1,7 @@
 """Logons, bad peers, tenants that cannot start, and a ledger that goes away or is closed."""
 
 import ssl
+from datetime import UTC, datetime, timedelta
 from hashlib import sha256
 
 import pytest
@@ -13,6 +14,7 @@ from p2pledger.cluster.readers import decision
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.fix.gateway.credentials import self_signed
 from p2pledger.services.fix.initiator import Disconnected
+from p2pledger.services.fix.settings import Clock
 from p2pledger.services.fix.store import Store
 from p2pledger.services.fix.tags import Tag
 from tests.services.fix.gateway.market import CASH, SHARE, VENUE, Site, opening, session
@@ -151,6 +153,34 @@ async def test_an_order_that_waited_too_long_is_refused(site):
         await trio.sleep(1)
         async with site.gateway(keyless, max_order_age_s=1), site.trader("ONE", "broker-1", store=store) as one:
             await one.report("A", "8", "8", 0, 0, "within 1 s", OrdRejReason=8)
+
+
+@pytest.mark.parametrize(("received_day", "refused_day"), [(30, 0), (0, 30)])
+async def test_a_wrong_clock_keeps_no_order_fresh_and_no_identifier_in_use(
+    site, monkeypatch, received_day, refused_day
+):
+    keyless = site.tenant("broker-1", session("ONE", ["broker-1"], reuse_order_ids=True), venue=VENUE)
+    other, wrong_key = site.tenant(VENUE, session("TWO", ["*"])), str(site.directory / "keys" / "broker-2.json")
+    now = datetime.now(UTC)
+
+    def set_day(day: int) -> datetime:
+        moment = now + timedelta(days=day)
+        monkeypatch.setattr(Clock, "utc_ms", lambda _: int(moment.timestamp() * 1_000))
+        return moment
+
+    with Store() as store:
+        moment = set_day(received_day)
+        async with (
+            site.gateway(keyless | {"key": wrong_key}, other),
+            site.trader("ONE", "broker-1", store=store) as one,
+        ):
+            one.order("A", "buy", 1, "10", TransactTime=moment)
+            await one.expect_nothing_more()
+        set_day(refused_day)
+        async with site.gateway(keyless), site.trader("ONE", "broker-1", store=store) as one:
+            await one.report("A", "8", "8", 0, 0, OrdRejReason=8)
+            one.order("A", "buy", 1, "10", TransactTime=set_day(received_day + 2))
+            await one.report("A", "0", "0", 0, 1)
 
 
 async def test_a_node_by_its_address_and_a_client_with_its_own_dictionary(site, shared_data):
