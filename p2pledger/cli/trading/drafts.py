@@ -142,7 +142,7 @@ def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOptio
 
 
 def _known(file: Path, directory: Path, node: str) -> Draft:
-    """A draft with what its network says of it, where a node answers. InvalidInput if that is another network."""
+    """Load a draft, with names and terms from its network if a node answers. InvalidInput for another network."""
     import trio
 
     from p2pledger.cli.shared.names import known_names
@@ -170,7 +170,7 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
 
 
 def _names_of_members(directory: Path) -> Names:
-    """Those that the genesis gives, where it lies here."""
+    """Return the members' names from the genesis, if the directory has one."""
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.notation.operations import Names

@@ -48,7 +48,7 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _FIELD: Final = "field_"
-"""Beginning of the name of a parameter that is a field, so that none clashes with an option of every command."""
+"""The prefix of the parameters for an operation's fields, so that they cannot clash with common options."""
 
 _OTHER_NAMES: Final = {
     INSTRUCTION: "reference, its ",
@@ -95,7 +95,7 @@ SignOption = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class _FileSending(Sending):
-    """For an operation that has a field named ``draft``."""
+    """The sending options for an operation that has a field named ``draft``."""
 
     draft: DraftFileOption = None
 
@@ -318,7 +318,7 @@ def send_operation(
 
 
 async def _break_after(client: Client, operation: Operation, ending: Ending) -> str:
-    """What a reconciliation has shown, if the totals do not agree: its receipt says no more than that it was noted."""
+    """Return the break that a reconciliation found, if any. Its receipt only shows that it was recorded."""
     from p2pledger.cli.trading.tasks import break_table
     from p2pledger.primitives.market.links import Reconcile
 
@@ -341,7 +341,7 @@ async def _order_after(client: Client, operation: Operation, ending: Ending) -> 
 async def _signing(
     client: Client, remote: Remote, operation: Operation, names: Names, sign: Sequence[str] | None
 ) -> tuple[bytes, list[Keypair]]:
-    """Who pays, and the keys that sign: those named, or of all accounts that have to, as far as they are here."""
+    """Return the fee payer and the signing keys: the named ones, or else the local keys of all required signers."""
     from p2pledger.client.api.ledger import signed_by
     from p2pledger.primitives.market.escrow import FulfilEscrow
 
