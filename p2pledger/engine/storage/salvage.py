@@ -158,6 +158,10 @@ def _copy_table(old: Connection, new: Connection, table: Table) -> None:
 
 def _readable_windows(old: Connection, table: Table) -> Iterator[list[tuple[Column, ...]]]:
     """Yield the rows of a table by ranges of rowids. A search by rowid passes a damaged page that would end a scan."""
+    try:
+        old.rows(table.select + "LIMIT 0")
+    except DamagedStore:  # The schema is damaged. Every search would fail, and slowly.
+        return
     start, failures = 0, 0
     while failures < _MAX_FAILURES and start < 2**62:
         try:

@@ -5,6 +5,7 @@ from contextlib import closing
 from pathlib import Path
 
 from p2pledger.engine.storage.damaged_rows import want_rebuild
+from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import OPEN_BATCHES
@@ -42,3 +43,13 @@ def test_pruning_deletes_a_block_whose_final_entry_is_lost(tmp_path):
         store.prune(5, 5)
         assert store.block(lost.id) is None
         assert list(store.verify()) == []
+
+
+def test_a_damaged_schema_is_not_searched_row_by_row(tmp_path, monkeypatch):
+    filled(tmp_path)
+    path, statements, rows = tmp_path / "chain.db", [], Connection.rows
+    path.write_bytes(path.read_bytes().replace(b"CREATE TABLE finals", b"CREATE TABLD finals"))
+    monkeypatch.setattr(Connection, "rows", lambda self, *given: statements.append(given) or rows(self, *given))
+    with open_salvaging(tmp_path, network_id=NETWORK, node_key=NODE, name="node-1", fresh=False, has_peers=True) as new:
+        assert (new.is_rebuilt, new.may_vote) == (True, True)
+    assert len(statements) < 100
