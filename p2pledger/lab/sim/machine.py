@@ -537,7 +537,7 @@ class Machine:
             if self.incarnation != incarnation or not self.is_up:
                 return
             count = self._end_sync()
-            if not self.is_up:
+            if self.peer is None:
                 return
             self.world.trace.record(self.world.now_us, self.name, "synced", count)
             self._synced = group

@@ -110,8 +110,8 @@ class _Task:
 class Process:
     """The tasks of one run of a node. ``failed`` gets the error of a task, which ends all the others."""
 
-    def __init__(self, schedule: Schedule, chance: random.Random, failed: Callable[[Exception], None]) -> None:
-        self._schedule, self.chance, self._failed = schedule, chance, failed
+    def __init__(self, chance: random.Random, failed: Callable[[Exception], None]) -> None:
+        self.chance, self._failed = chance, failed
         self._tasks: list[_Task] = []
         self.is_ending = False
         self._late_errors: list[Exception] = []
@@ -125,7 +125,7 @@ class Process:
 
     def wake_at(self, time_s: float) -> None:
         if time_s < math.inf:
-            self._schedule.at(math.ceil(max(0, time_s) * 1e6 + 0.5), self._run)
+            _schedule().at(math.ceil(max(0, time_s) * 1e6 + 0.5), self._run)
 
     def end(self) -> list[Exception]:
         """Cancel all tasks, run their clean-up at once, and return its errors."""

@@ -159,7 +159,7 @@ class StoredMachine(Machine):
         if self.is_running or self.has_halted:
             return
         self.incarnation += 1
-        self._process = runtime.Process(self.world, self._storage_chance, self._fail)
+        self._process = runtime.Process(self._storage_chance, self._fail)
         self._process.after_step = self._after_step
         self._process.start(self._serve())
 

@@ -15,7 +15,7 @@ from ctypes import CDLL, CFUNCTYPE, POINTER, Structure, addressof, c_char_p, c_i
 from functools import cache, partial
 from pathlib import Path
 from sqlite3 import SQLITE_FULL, SQLITE_IOERR_FSYNC, SQLITE_OK
-from typing import Final
+from typing import Any, Final
 
 from p2pledger.lab.sim.runtime import replaced
 from p2pledger.lab.sim.volume import Volume
@@ -123,7 +123,7 @@ class _Shim:
 _shim: Final = cache(_Shim)
 
 
-def _sync(real: Callable[[int], None], handle: int) -> None:
+def _sync(real: Callable[[int], None], handle: Any) -> None:
     path = os.readlink(f"/proc/self/fd/{handle}") if isinstance(handle, int) else ""
     if (volume := _volume_of(path)) is None:
         real(handle)

@@ -49,7 +49,7 @@ def test_a_program_runs_as_under_trio():
     trio.run(program, real, clock=trio.testing.MockClock(autojump_threshold=0))
     schedule, errors = Schedule(), list[Exception]()
     with runtime.installed(schedule):
-        runtime.Process(schedule, random.Random(1), errors.append).start(program(simulated))
+        runtime.Process(random.Random(1), errors.append).start(program(simulated))
         schedule.run_until(200_000_000)
     assert not errors
     assert simulated == real == [(True, False), "woken", "cleaned up", 6]
@@ -65,7 +65,7 @@ def test_the_end_of_a_process_unwinds_its_threads():
             seen.append("unwound")
 
     with runtime.installed(schedule):
-        process = runtime.Process(schedule, random.Random(1), pytest.fail)
+        process = runtime.Process(random.Random(1), pytest.fail)
         process.start(runtime.run_in_thread(work))
         schedule.run_until(1_000_000)
         assert not seen
