@@ -49,7 +49,7 @@ _KEPT_WAL: Final = f"{_WAL}-kept"
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
-"""Unreadable windows in a row. Their distance doubles after every 64, so the last one lies beyond all rows."""
+"""The most unreadable windows in a row. Their spacing doubles after every 64, so the last lies beyond all rows."""
 
 
 def open_salvaging(
@@ -103,7 +103,7 @@ def _held(directory: Path, name: str) -> Iterator[None]:
 
 
 def _give_up_votes(directory: Path) -> Path:
-    """``votes.db`` goes first: without it, nothing that is left lets the key vote."""
+    """Set the vote log aside. ``votes.db`` moves first, because the key cannot vote without it."""
     kept = set_aside(directory, [VOTES_FILE, f"{VOTES_FILE}-wal", f"{VOTES_FILE}-shm"])
     with suppress(FileNotFoundError):  # The log stays too, since chain.db may lack its blocks.
         shutil.copyfile(directory / LOG_FILE, kept / LOG_FILE)
@@ -181,7 +181,9 @@ def _readable_windows(old: Connection, table: Table) -> Iterator[list[tuple[Colu
 
 
 def _copy_pruned_digests(old: Connection, new: Connection) -> None:
-    """A lost digest is harmless: a node that starts from a snapshot has none."""
+    """Copy the readable digests of pruned batches. Losing one is harmless: a node that starts from a snapshot has
+    none.
+    """
     if not old.row("SELECT 1 FROM sqlite_master WHERE name = 'pruned_batches'"):
         return
     with new.transaction():
@@ -194,7 +196,7 @@ def _copy_pruned_digests(old: Connection, new: Connection) -> None:
 
 
 def _make_consistent(chain: Connection) -> bool:
-    """Derive again what a lost row may have said about the others. Return whether there is a final block."""
+    """Recompute the entries that depended on lost rows. Return whether there is a final block."""
     chain.run("DELETE FROM meta WHERE name = ?", (PROVED_NAME,))
     lowest = chain.row(FINALS.select + "ORDER BY height LIMIT 1")
     if lowest is None:  # Like a new file. Its blocks would count as not final.
