@@ -164,6 +164,14 @@ def test_rights_get_no_deadline_that_a_delayed_trade_has_already_missed(delay, a
     assert (result.findings, result.counts["Exercise", stage]) == ([], 1)
 
 
+def test_a_repo_does_not_start_at_the_moment_at_which_its_rights_lapse():
+    """Its buyer could not have exercised them, and would owe their outturns."""
+    exercise = Reorganisation(when(0, 9), "rights", 4, "exercise", (("share", "1", 1),))
+    repo = Repo(when(4, 13), "rights", "frank", "carol", 3, 2, lag=1)
+    result = play(Scenario(Stop(when(4, 21, 30), when(10, 21, 30)), (exercise, repo)), NEWEST_RULES)
+    assert (result.findings, result.counts["Repo", "cancelled"]) == ([], 1)
+
+
 def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):
     """The outage makes the sale settle after the record date, and an injected fault drops the buyer's claim."""
     repo = Repo(when(0, 9), "bond", "alice", "bob", 5, 2)

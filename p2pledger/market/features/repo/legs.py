@@ -18,6 +18,7 @@ from p2pledger.engine.ledger.rule import (
     BlockContext,
 )
 from p2pledger.market.conditions.calendars import CalendarRow
+from p2pledger.market.conditions.reorganisations import closed_before
 from p2pledger.market.features.contracts.lateness import outage_ms
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.repo.cover import margin_of
@@ -64,7 +65,7 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if today < row.due_day or today != day:
         put_repo(books, place, group[0], calendar.next_settlement_ms(row.due_day, place.time_ms + 1))
         return cost + _COST
-    if is_held_back(books, place, group):
+    if is_held_back(books, place, group) or any(_starts_after_closure(books, place, calendar, x) for x in group):
         put_repo(books, place, group[0], place.time_ms + _WHILE_CLOSED_MS)
         return cost + _COST
     for each in group:
@@ -81,6 +82,16 @@ def settle_repo(books: Books, place: BlockContext, reference: bytes) -> int:
     if failure:
         _postpone(books, place, calendar, group, failure)
     return cost
+
+
+def _starts_after_closure(books: Books, place: BlockContext, calendar: CalendarRow, row: RepoRow) -> bool:
+    """Return whether the collateral's register is closed for a record date before the start date.
+
+    A start at midnight is due at the very moment of the closure, so the agenda does not postpone it.
+    """
+    if row.is_running or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        return False
+    return bool(closed_before(books, row.collateral, calendar.time_ms(row.start_day, 0) + 1))
 
 
 def _starts_after_maturity(books: Books, place: BlockContext, row: RepoRow) -> bool:
