@@ -19,6 +19,7 @@ from typing import Final, TextIO
 import msgpack
 
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
+from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -132,7 +133,7 @@ class Run:
                     disk=Disk(forgets_votes=scenario.forgets_votes),
                     sync_us=scenario.sync_us,
                     turn_us=scenario.turn_us,
-                    wire_version=1 if scenario.routing_of(name) == "wire version 1" else 2,
+                    wire_version=1 if scenario.routing_of(name) == "wire version 1" else WIRE_VERSIONS[0],
                 )
             )
         self._storage = None

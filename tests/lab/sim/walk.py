@@ -77,10 +77,15 @@ def _draw_weights(scenario: Scenario, names: Sequence[str], chance: random.Rando
     if len(names) == 1 or chance.randrange(3):
         return [equal]
 
+    loses_blocks = any(fault.kind == "new chain" or fault.kind.startswith("damaged") for fault in scenario.faults)
+
     def draw(options: Sequence[int]) -> Weights:
         while True:
             weights = {name: weight for name in names if (weight := chance.choice(options))}
-            if 3 * sum(weights.get(name, 0) for name in scenario.faulty) < sum(weights.values()):
+            faulty, total = sum(weights.get(name, 0) for name in scenario.faulty), sum(weights.values())
+            # A lost block needs another copy within reach: nobody is shut out, and each quorum has two honest nodes.
+            has_copies = len(weights) == len(names) and 3 * (faulty + max(weights.values())) <= 2 * total
+            if 3 * faulty < total and (has_copies or not loses_blocks):
                 return weights
 
     some, everybody = draw((0, 1, 1, 2)), draw((1, 1, 2, 3))
