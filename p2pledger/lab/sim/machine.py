@@ -52,7 +52,6 @@ from p2pledger.engine.network.effects import (
     Started,
     TimerFired,
 )
-from p2pledger.engine.network.handshake import WIRE_VERSIONS
 from p2pledger.engine.network.tracing import Moment
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.disk import Disk
@@ -207,7 +206,7 @@ class Machine:
     """The sessions that the running peer has been told about."""
     _timer_ms: int | None = None
     """When the timer is to fire, by its own clock."""
-    wire_version: int = WIRE_VERSIONS[0]
+    wire_version: int = 2
     """The newest version of the protocol that it speaks."""
     _clock_error_ms: int = 0
     _told_error_ms: int = 0
