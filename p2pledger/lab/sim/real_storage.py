@@ -19,6 +19,7 @@ from typing import Final
 import msgpack
 
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig, write_node_directory
+from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server import scrubbing, startup_repair
 from p2pledger.engine.storage import database, pruning, record_log
@@ -56,7 +57,7 @@ class RealStorage:
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world, self._chance = world, stream(scenario.seed, "real storage")
-        self._healed_us = scenario.healed_us
+        self._healed_us, self._faulty = scenario.healed_us, scenario.faulty
         self._folder = TemporaryDirectory(prefix="p2pledger-sim-")
         honest = [machine for machine in world.machines.values() if machine.is_honest]
         at_risk = {*scenario.faulty, *(fault.places[0] for fault in scenario.faults if fault.kind in LOSES_CHAIN)}
@@ -119,7 +120,14 @@ class RealStorage:
     def _begin(self, fault: Fault, machine: StoredMachine) -> None:
         world, volume, has_struck = self._world, machine.volume, machine.is_up
         world.trace.record(world.now_us, "world", fault.kind, fault.amount, machine.name.encode())
+        if fault.kind in (*LOSES_CHAIN, "clock jump") and self._is_decisive(machine):
+            return
+        if fault.kind in LOSES_CHAIN:
+            if not all(self._has_other_copy(height + 1, machine.name) for height in range(machine.disk.final_height)):
+                return
         match fault.kind:
+            case "clock jump":
+                machine.set_clock_error(fault.amount)
             case "power cut":
                 volume.cut_at_sync(CUT_PATHS[fault.amount], self._chance.randrange(4))
                 return  # The machine counts it.
@@ -144,6 +152,9 @@ class RealStorage:
             world.evidence.reached[f"fault: {fault.kind}"] += 1
 
     def _end(self, fault: Fault, machine: StoredMachine) -> None:
+        if fault.kind == "clock jump":
+            machine.set_clock_error(0)
+            return
         if fault.kind == "full disk":
             machine.volume.is_full = False
         elif fault.kind == "lying disk":
@@ -156,9 +167,6 @@ class RealStorage:
     def _damage(self, machine: StoredMachine, what: str) -> bool:
         chance, volume = self._chance, machine.volume
         if what == "page":
-            held = range(1, machine.disk.final_height + 1)
-            if not all(self._has_other_copy(height, machine.name) for height in held):
-                return False
             damage_pages(volume, chance)
             return True
         stored = read_store(volume)
@@ -182,6 +190,14 @@ class RealStorage:
             rows += [("batches", "digest", one) for one in msgpack.unpackb(self._world.evidence.blocks[block])[1]]
             results.append(damage_row(volume, "chain.db", *chance.choice(rows), chance))
         return any(results)
+
+    def _is_decisive(self, machine: StoredMachine) -> bool:
+        """Whether it may form a quorum with faulty validators alone. Then nobody else checks or stores its blocks."""
+        if not isinstance(machine.peer, Peer):
+            return True
+        seats = machine.peer.node.validators
+        keys = [self._world.machines[name].keypair.public_key for name in (machine.name, *self._faulty)]
+        return sum(seat.weight for seat in seats.members if seat.key in keys) >= seats.quorum
 
     def _has_other_copy(self, height: int, name: str) -> bool:
         damaged = self._damaged[height]

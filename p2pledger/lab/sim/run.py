@@ -310,8 +310,6 @@ class Run:
                     machines[0].pause(fault.end_us - fault.begin_us)
                 case "slow disk":
                     machines[0].sync_us = fault.amount
-                case "clock jump":
-                    machines[0].set_clock_error(fault.amount)
                 case "late":
                     pass
                 case _:
@@ -336,8 +334,6 @@ class Run:
                         machine.start()
                 case "partition" | "one-way" | "flapping":
                     world.heal(number)
-                case "clock jump":
-                    machines[0].set_clock_error(0)
                 case "storm":
                     weather.loss_per_million = weather.reset_per_million = 0
                 case "surge":

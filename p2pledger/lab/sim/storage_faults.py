@@ -31,8 +31,9 @@ STORAGE_FAULTS: Final = (
     "damaged snapshot",
     *LOSES_CHAIN,
     *LOSES_VOTES,
+    "clock jump",
 )
-_KINDS: Final = (*STORAGE_FAULTS, "power cut", "power cut", "damaged row", "damaged row", "clock jump")
+_KINDS: Final = (*STORAGE_FAULTS, "power cut", "power cut", "damaged row", "damaged row")
 _LENGTHS_US: Final = (100_000, 500_000, 2_000_000)
 _JUMPS_MS: Final = (5_000, 3_600_000, 86_400_000, -5_000, -86_400_000)
 
@@ -46,7 +47,7 @@ USUAL: Final = (
 """Ten seeds on real storage reach these."""
 EXPECTED: Final = (
     *USUAL,
-    *(f"fault: {kind}" for kind in (*STORAGE_FAULTS, "clock jump")),
+    *(f"fault: {kind}" for kind in STORAGE_FAULTS),
     *(f"fault: {fate}" for fate in ("killed process", "lost write", "torn write")),
     *(f"fault: power cut in {path}" for path in ("votes.db-records", "chain.db-wal", "votes.db-wal", "snapshots")),
     "fault: power cut at start",
