@@ -137,7 +137,7 @@ class RealStorage:
                 machine.stop()
                 machine.remove_chain()
             case "full disk":
-                volume.is_full = True
+                volume.is_full, volume.has_no_room_for_snapshots = not fault.amount, True
             case "lying disk":
                 volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
                 del world.evidence.honest[machine.keypair.public_key]
@@ -156,7 +156,7 @@ class RealStorage:
             machine.set_clock_error(0)
             return
         if fault.kind == "full disk":
-            machine.volume.is_full = False
+            machine.volume.is_full = machine.volume.has_no_room_for_snapshots = False
         elif fault.kind == "lying disk":
             machine.crash()
             machine.volume.lies = False

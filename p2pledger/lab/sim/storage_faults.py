@@ -2,7 +2,7 @@
 
     power cut          at one of the next syncs of ``CUT_PATHS[amount]``
     restart            a clean stop
-    full disk          no file can grow
+    full disk          no file can grow, or only no snapshot if ``amount`` is 1
     damaged row        a bit flips in up to three final blocks, or in their batches, receipts or certificates
     damaged snapshot   a bit flips in a snapshot
     damaged page       bits flip anywhere in ``chain.db``, also in its structure

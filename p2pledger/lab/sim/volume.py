@@ -68,6 +68,7 @@ class Volume:
         """The file or folder during whose sync it happened, if it did."""
         self.is_full = False
         """No file can grow."""
+        self.has_no_room_for_snapshots = False
         self.refusals = 0
         self.lies = False
         """Whether syncs succeed without making anything durable."""
@@ -117,6 +118,8 @@ class Volume:
                 if not os.fstat(file.handle).st_nlink:
                     os.close(self._files.pop(inode).handle)
             return
+        if self.has_no_room_for_snapshots and path.parent.name == "snapshots":
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         file = self._file(path)
         data = file.read()
         if self.is_full and not self._is_shielded and len(data) > len(file.synced):

@@ -108,12 +108,13 @@ def test_nodes_recover_from_each_kind_of_fault_and_leave_no_files(tmp_path, monk
         1,
         at("power cut", 1_200, 2_000, "node-0", amount=1),
         at("full disk", 1_500, 2_200, "node-1"),
+        *(at("full disk", 200, 1_100, name, amount=1) for name in NODES),
         at("damaged row", 2_300, 2_400, "node-2", amount=1),
         at("damaged vote", 2_600, 2_700, "node-3"),
     )
     outcome = run_scenario(scenario)
     assert not outcome.violations
-    paths = ("record log replayed", "snapshot", "stop on full disk", "scrubbed", "observer without votes")
+    paths = ("record log replayed", "snapshot_failed", "stop on full disk", "scrubbed", "observer without votes")
     assert {f"recovery: {path}" for path in paths} <= dict(outcome.reached).keys()
     assert not list(tmp_path.iterdir())
     assert run_scenario(scenario) == outcome
