@@ -135,7 +135,9 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
     assert [name for section, name in result.counts if section == "legitimate"] == [difference.name]
 
 
-@pytest.mark.parametrize("seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221])
+@pytest.mark.parametrize(
+    "seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221, 530619, 542785]
+)
 def test_seeds_that_once_had_findings(seed):
     assert play(draw(seed), NEWEST_RULES).findings == []
 

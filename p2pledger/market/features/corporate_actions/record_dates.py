@@ -47,6 +47,7 @@ from p2pledger.market.features.corporate_actions.event_order import (
     is_held,
     put_closure,
     release,
+    release_if_free,
     securities_in,
     timer_key,
     update_closure,
@@ -140,6 +141,7 @@ def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, p
             _take_effect(books, place, identifier, row)
             if row.terms.kind is ActionKind.RIGHTS:  # It may have waited for an event of the rights (``is_held``).
                 release(books, place, asset)
+            release_if_free(books, place, asset)  # A vote's record in a further register has no timer of its own.
         update_closure(books, place, asset)
         return cost + is_reorganisation + len(seizures_in(books, asset))
     if closed_before(books, [asset], U64_MAX if is_reorganisation else row.record_ms):
@@ -198,6 +200,7 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
             schedule(books, row.record_ms, DueKind.RECORD_HOLDERS, record)
         put_action(books, record, each)
         if is_ordered:
+            release_if_free(books, place, asset)
             update_closure(books, place, asset)
     return len(registers) + sum(len(seizures_in(books, asset)) for asset in registers)
 
