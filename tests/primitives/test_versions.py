@@ -19,7 +19,10 @@ FIXED = re.compile(r"\d+|(?!NEWEST_RULES)[A-Z_]+|[A-Z]\w*\.rules_version")
 C_COMPARISON = re.compile(
     r"rules_version *[<>=!]=? *(?<![^<>=!]= )(?!GATE_)[0-9A-Z]|\b\d+ *[<>]=? *[\w.>-]*rules_version"
 )
-ALLOWED = {("engine/node/batches.py", "batch.columns.rules_version > FIRST_RULES")}
+ALLOWED = {
+    ("engine/node/batches.py", "batch.columns.rules_version > FIRST_RULES"),
+    ("lab/sim/run.py", "self.genesis.rules != FIRST_RULES"),  # It selects a checker, and changes no result.
+}
 """The pool indexes the batches that some version cannot hold. No result depends on that."""
 
 
