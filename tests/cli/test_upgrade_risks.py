@@ -69,3 +69,18 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         with accept_risk():
             market.cast_vote(by="CSDC", proposal=1, ranking=[1]).check()
         assert run("draft", "send", draft, "--accept-risk", "--json").values["reason"] == "voted_twice"
+
+
+def test_a_program_bound_to_an_older_node_still_votes_for_the_rules_of_its_release(tmp_path, monkeypatch, caplog):
+    run_older(monkeypatch, "CCDC", "CSDC", "VENUE-A", "VENUE-B")
+    with sync.Cluster(4, seed=7, directory=tmp_path / "net", rules=4, opening=False, processes=False) as cluster:
+        market = cluster.ledger(node="CCDC").market
+
+        def propose(version):
+            options = [{"name": "yes", "changes": [ActivateRules(version).encode().hex()]}]
+            return market.propose(by="CCDC", title="rules", options=options)
+
+        propose(5).check()
+        assert "VENUE-A could not be asked" in caplog.text
+        with pytest.raises(InvalidInput, match="would halt"):
+            propose(6)
