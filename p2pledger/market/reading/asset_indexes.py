@@ -58,11 +58,6 @@ def without_money(books: Books, *assets: bytes) -> Iterator[bytes]:
     return (each for each in assets if (row := books.asset(each)) is None or row.kind is not AssetKind.MONEY)
 
 
-def had_open_business(index: Index[Any], parent: core.Version, asset: bytes) -> bool:
-    """Return whether an index lists a row in an asset, in the state before this block."""
-    return next(iter(key_parts(parent, index, _subject(asset), b"")), None) is not None
-
-
 def _changed_parts(index: Index[Any], parent: core.Version, present: core.Version, start: bytes) -> Iterator[bytes]:
     table, prefix = index.row.table, index.row_prefix
     after = (prefix + start).ljust(table.key_width, b"\0")

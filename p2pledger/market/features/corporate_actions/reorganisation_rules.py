@@ -31,12 +31,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     put_reorganisation,
     require_reorganisation,
 )
-from p2pledger.market.features.settlement.indexes import INSTRUCTIONS_BY_ASSET
+from p2pledger.market.features.settlement.fails.outages import resumes_after
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
-from p2pledger.market.reading.asset_indexes import had_open_business
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
@@ -116,17 +115,10 @@ def announce_reorganisation(
     if terms.money and require_asset(books, terms.money).kind is not AssetKind.MONEY:
         raise Refused(Reason.WRONG_MONEY)
     _require_consistent(books, terms)
-    record_ms = (calendar := require_calendar(books, terms.calendar)).time_ms(terms.record_day + 1, 0)
+    record_ms = require_calendar(books, terms.calendar).time_ms(terms.record_day + 1, 0)
     _require(record_ms > place.time_ms, "the record date has ended")
-    if (
-        terms.kind is ReorganisationKind.EXERCISE
-        and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS)
-        and place.parent is not None
-    ):
-        # A trade that a delay has already carried to the next business day would lose its rights.
-        is_last_day = calendar.business_day_from(calendar.day_of(place.time_ms) + 1) > terms.record_day
-        if is_last_day and had_open_business(INSTRUCTIONS_BY_ASSET, place.parent, asset):
-            raise Refused(Reason.BAD_ACTION, "open trades in the rights need another business day")
+    if terms.kind is ReorganisationKind.EXERCISE and place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
+        _require(not resumes_after(books, record_ms), "trades that an outage delayed settle after this deadline")
     if terms.kind is ReorganisationKind.TENDER:
         holders.judge(books, place, asset, holder_of(books, terms.by), terms.units or 1)
     for each in securities_of(books, terms):

@@ -10,6 +10,7 @@ once more in the block after the cut-off. A lost day bears no penalty, and count
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
@@ -31,6 +32,7 @@ MAX_DELAY_MS: Final = 15 * _MINUTE_MS
 """A longer pause between blocks, while a task is due, is an outage."""
 WATCHED_MS: Final = 60 * _MINUTE_MS
 _MAX_OUTAGES: Final = 32
+_MAX_CALENDARS: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,15 @@ def _outages_of(books: Books, calendar: CalendarRow) -> tuple[Outage, ...]:
 
 def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
     return any(each.first_day <= day <= each.last_day for each in _outages_of(books, calendar))
+
+
+def resumes_after(books: Books, time_ms: int) -> bool:
+    """Return whether a calendar's latest outage has carried its trades to a settlement time after this time."""
+    for key, row in islice(books.rows(Outages), _MAX_CALENDARS):
+        calendar = require_calendar(books, key[1:17].rstrip(b"\0").decode())
+        if calendar.settlement_ms(calendar.business_day_from(row.periods[-1].last_day + 1)) > time_ms:
+            return True
+    return False
 
 
 def running_days_after(books: Books, calendar: CalendarRow, day: int, count: int) -> int:
