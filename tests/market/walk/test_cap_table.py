@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import AssetFlag
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.market.cap_table import (
     CAP_TABLE_OPERATIONS,
     AddRecord,
@@ -75,7 +76,7 @@ def walk_with_records(seed):
                 walker.send([], room.now_ms + days * DAY_MS)
             for _ in range(200):  # The jumps in time are outages, which may give holders more time.
                 if room.books.asset(SHARE).flags & AssetFlag.CLOSED:
-                    walker.send([], room.now_ms + HOUR_MS)
+                    walker.send([], max(room.now_ms, next_due_ms(walker.stage.version)))
         walker.finish()
     return walker.tally.others
 
