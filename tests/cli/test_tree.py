@@ -41,7 +41,7 @@ def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -
             text = help_of(path)
             assert len(text.splitlines()) <= 40, path
             assert not re.search(r"^  [a-z].*\.\.\.$", text, re.MULTILINE), f"a summary in {path} is cut off"
-            listed = re.findall(r"^  ([a-z-]+) ", text.partition("Commands:")[2], re.MULTILINE)
+            listed = re.findall(r"^  ([a-z][a-z0-9-]*) ", text.partition("Commands:")[2], re.MULTILINE)
             assert listed == command_at(path).visible()
             assert len(listed) == len(set(listed)), f"two commands of {path} have one name"
             assert not {f"{path} {name}" for name in listed} & set(former_spellings())
