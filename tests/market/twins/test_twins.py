@@ -12,7 +12,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.market_world import account
 from tests.market.twins import business, disturbances, events, pair
-from tests.market.twins.business import Auction, Clawback, Freeze, MarginedRepo, Repo, Trade
+from tests.market.twins.business import Auction, Clawback, Forward, Freeze, MarginedRepo, Repo, Trade
 from tests.market.twins.differences import Legitimate
 from tests.market.twins.disturbances import Disturbance, Lapse, Outage, Split, Stop
 from tests.market.twins.draw import draw
@@ -136,7 +136,7 @@ def test_each_legitimate_difference_occurs_and_is_counted(difference):
 
 
 @pytest.mark.parametrize(
-    "seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221, 530619, 542785]
+    "seed", [200337, 200363, 302116, 303480, 303555, 401114, 401368, 511140, 520920, 521221, 530619, 542785, 562836]
 )
 def test_seeds_that_once_had_findings(seed):
     assert play(draw(seed), NEWEST_RULES).findings == []
@@ -172,6 +172,13 @@ def test_a_repo_does_not_start_at_the_moment_at_which_its_rights_lapse():
     repo = Repo(when(4, 13), "rights", "frank", "carol", 3, 2, lag=1)
     result = play(Scenario(Stop(when(4, 21, 30), when(10, 21, 30)), (exercise, repo)), NEWEST_RULES)
     assert (result.findings, result.counts["Repo", "cancelled"]) == ([], 1)
+
+
+def test_no_forward_is_agreed_on_a_bond_that_has_been_converted():
+    """Nobody could deliver it, and a delay decided whether a redemption of no bonds gave it a price."""
+    conversion = Reorganisation(when(-10, 17), "bond", 1, "conversion", (("share", "2", 1),), default=1)
+    result = play(Scenario(OUTAGE, (conversion, Forward(when(2, 16), "bond", "erin", "frank", 5, 3))), NEWEST_RULES)
+    assert (result.findings, result.counts["Forward", "refused"]) == ([], 1)
 
 
 def test_a_lost_market_claim_is_found_beside_every_legitimate_difference(monkeypatch):

@@ -19,6 +19,7 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.execution import begin
+from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
     ContractStatus,
@@ -31,6 +32,7 @@ from p2pledger.market.features.contracts.rows import (
 from p2pledger.market.features.contracts.terms import (
     calendar_of,
     judging_terms,
+    named_assets,
     require_few_events,
     require_runs,
     running,
@@ -49,6 +51,7 @@ from p2pledger.primitives.market.contracts import (
     ReleaseCollateral,
     SecureContract,
 )
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
@@ -113,6 +116,9 @@ def _require_sound(books: Books, operation: AgreeContract, contract: Contract, p
     terms = contract.terms
     if terms.gracePeriod is None:
         raise _refused("gracePeriod is missing: how long may a payer be short?")
+    for asset in named_assets(terms) if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else ():
+        if books.asset(asset) is not None and has_matured(books, asset):
+            raise _refused(f"{asset_text(asset)} has matured")
     first = contract.due_after(contract.beginning())
     if first is None:
         raise _refused("nothing is due")
