@@ -20,6 +20,7 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.conditions.cross_ledger import LedgerLink
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.validators import Validators
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.responses.cross_ledger import LedgerLinkLine, LedgerLinks
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.relay.views import hash_of, links_of
@@ -43,7 +44,7 @@ class LinkChecks:
         """
         now_ms = await self._ledgers[on].clock_ms()
         until_s, link = self._sound.get((on, source), (-inf, None))
-        if is_fresh or link is None or trio.current_time() >= until_s:
+        if is_fresh or link is None or trio.current_time() >= until_s or _is_ending(link, now_ms, U64_MAX):
             self._sound.pop((on, source), None)
             with allow_stale():
                 links = (await links_of(self._ledgers[on].client)).statement
@@ -57,8 +58,7 @@ class LinkChecks:
             self._sound[on, source] = trio.current_time() + _VALID_S, link
         if link.trusted_until_ms < now_ms:  # An idle ledger has no block that would show it.
             return self._sentence(on, source, "is lapsed")
-        # A relayer that runs leaves three quarters of the trust period.
-        if link.trusted_until_ms < min(deadline_ms, now_ms + link.trust_period_s * 1_000 // 4):
+        if _is_ending(link, now_ms, deadline_ms):
             lapse = f"lapses at {time_text(link.trusted_until_ms)}, before the trade's deadline"
             return f"{self._subject(on, source)} {lapse}; extend it by running a relayer: p2pledger link relay"
         return ""
@@ -88,6 +88,11 @@ class LinkChecks:
     def _sentence(self, on: str, source: bytes, fault: str, verb: str = "renew") -> str:
         commands = "p2pledger link describe, link propose and link vote"
         return f"{self._subject(on, source)} {fault}; a vote on {on} must {verb} it ({commands})"
+
+
+def _is_ending(link: LedgerLinkLine, now_ms: int, deadline_ms: int) -> bool:
+    """Return whether a link lapses soon, and before a deadline. A running relayer leaves 3/4 of the trust period."""
+    return link.trusted_until_ms < min(deadline_ms, now_ms + link.trust_period_s * 1_000 // 4)
 
 
 def _link_to(links: LedgerLinks, ledger: bytes) -> LedgerLinkLine | None:

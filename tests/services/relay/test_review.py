@@ -14,7 +14,7 @@ SELLERS_NAMES = Names({"Seller": SELLER, "Buyer": BUYER, "SeIler": TWIN}, keys={
         (SELLER, (), (A, B), []),
         (TWIN, (SELLER,), (A, B), ["receives anything"]),
         (TWIN, (), (A, B), ["receives anything", "cannot refuse on b"]),
-        (SELLER, (), (A,), ["receives anything on the ledgers that you are connected to"]),
+        (SELLER, (), (A,), ["a connection to both", "receives anything on the ledgers that you are connected to"]),
         (TWIN, (), (B,), []),
     ],
 )
