@@ -119,7 +119,7 @@ class Freshness:
         for claims in self._claims.values():
             for _, times in claims:
                 _merge(heard, times)
-        return heard
+        return {key: time_ms for key, time_ms in heard.items() if time_ms >= self._resumed_ms}
 
     def _witnesses(self) -> tuple[Mapping[bytes, int], int]:
         """Return the weight of each witness, and the weight of a quorum."""
