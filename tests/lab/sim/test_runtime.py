@@ -26,7 +26,7 @@ async def program(seen: list[object]) -> None:
         try:
             await event.wait()
             seen.append("woken")
-            await library.sleep(100)
+            await library.Event().wait()  # A deadline would let the mock clock jump while the thread starts.
         finally:
             with library.CancelScope(shield=True):
                 await library.sleep(2)
