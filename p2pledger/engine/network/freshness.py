@@ -95,7 +95,7 @@ class Freshness:
         if now_ms - self.confirmed_ms <= max_age_ms:
             return ""
         weights, quorum = self._witnesses()
-        if now_ms - _time_of(self._heard(), weights, quorum) <= max_age_ms:
+        if _time_of(self._heard(), weights, quorum) >= max(now_ms - max_age_ms, self._resumed_ms):
             return "behind"
         is_unseated = self._has_seats and not self._node.is_read_only and self._own_key not in weights
         return "unseated" if is_unseated else "cut_off"
@@ -119,7 +119,7 @@ class Freshness:
         for claims in self._claims.values():
             for _, times in claims:
                 _merge(heard, times)
-        return {key: time_ms for key, time_ms in heard.items() if time_ms >= self._resumed_ms}
+        return heard
 
     def _witnesses(self) -> tuple[Mapping[bytes, int], int]:
         """Return the weight of each witness, and the weight of a quorum."""

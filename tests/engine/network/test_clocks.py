@@ -113,6 +113,14 @@ def test_a_validator_whose_clock_is_behind_still_votes(network: SmallNetwork):
         assert -10_000 < settle(network, 5_000) <= 0
 
 
+def test_a_jump_of_the_clock_silences_nobody_and_makes_no_node_behind(network: SmallNetwork):
+    freshness = network.peers[0].freshness
+    network.step(0, ProbeWanted())
+    network.run(10)
+    set_clocks(network, 10 * MAX_AGE_MS, 0)
+    assert (freshness.silent(network.now_ms), freshness.reason(network.now_ms)) == (frozenset(), "cut_off")
+
+
 def test_a_node_that_may_have_slept_is_not_current_until_it_is_confirmed_again(network: SmallNetwork):
     freshness = network.peers[0].freshness
     network.step(0, ProbeWanted())
