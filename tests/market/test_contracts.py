@@ -10,8 +10,10 @@ from typing import Any, TypeVar
 
 import pytest
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
+from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.custody import beneficiaries_of
 from p2pledger.market.contracts.applicability import APPLIED
 from p2pledger.market.contracts.examples import example_of
@@ -19,6 +21,7 @@ from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.types import FAMILIES
 from p2pledger.market.features.contracts.execution import ContractRow, ContractStatus
 from p2pledger.market.holdings.buckets import Spot, amount_in
+from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Transfer
@@ -648,3 +651,16 @@ def test_the_released_view_keeps_its_twelve_fields() -> None:
     assert len(line) == 12
     [full] = told(world, Contracts, "contracts_with_progress", account("alice")).lines
     assert full.rules_version == world.rules_version
+
+
+@pytest.mark.parametrize("rules_version", [5, 6])
+def test_a_new_contract_names_a_matured_bond_only_in_its_label(rules_version):
+    world, bond = founded(rules_version=rules_version), asset_text(BOND)
+    world.checked = False
+    with world.version.branch() as branch:
+        set_asset_flag(books := Books(branch), BOND, AssetFlag.MATURED, True)
+        books.post(branch)
+        world.keep(branch)
+    world.do(agreed(**loan(contractID=f"refinances {bond}")), "alice", "bob")
+    _, _, rule = world.judged(agreed(**loan(currency=bond)), "alice", "bob")
+    assert rule == ("" if rules_version == 5 else f"{bond} has matured")

@@ -116,7 +116,7 @@ def _require_sound(books: Books, operation: AgreeContract, contract: Contract, p
     terms = contract.terms
     if terms.gracePeriod is None:
         raise _refused("gracePeriod is missing: how long may a payer be short?")
-    for asset in named_assets(terms) if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else ():
+    for asset in named_assets(terms, without="contractID") if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else ():
         if books.asset(asset) is not None and has_matured(books, asset):
             raise _refused(f"{asset_text(asset)} has matured")
     first = contract.due_after(contract.beginning())

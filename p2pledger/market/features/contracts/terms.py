@@ -74,9 +74,13 @@ def calendar_of(books: Books, terms: Terms) -> CalendarRow:
     return NO_CALENDAR if terms.calendar in ("NC", "MF") else require_calendar(books, terms.calendar)
 
 
-def named_assets(terms: Terms) -> list[bytes]:
-    """Return the assets that terms name anywhere, as currencies or in the names of prices. They need not exist."""
-    return [asset_id(name) for name in sorted(set(ASSET_NAME.findall(repr(terms.written))))]
+def named_assets(terms: Terms, without: str = "") -> list[bytes]:
+    """Return the assets that terms name anywhere, as currencies or in the names of prices. They need not exist.
+
+    ``without`` is a term that does not count.
+    """
+    written = [each for each in terms.written if each[0] != without]
+    return [asset_id(name) for name in sorted(set(ASSET_NAME.findall(repr(written))))]
 
 
 def recorded_rules(place: BlockContext) -> int:
