@@ -82,7 +82,7 @@ class AgreeContractRule:
     signed by   by, then other
     needs       two accounts; an unused salt; terms of a bilateral contract type that end within 1,000 events; assets of
                 the ledger as currencies; a gracePeriod; no event due before today; a publisher, if prices or rates are
-                needed
+                needed; from rules version 6 on, no security that has matured
     changes     a new contract, with its first event scheduled
     refuses     not_permitted, same_account, unknown_account, identifier_used, unknown_calendar, unknown_asset,
                 bad_contract (naming the invalid term)

@@ -80,7 +80,8 @@ class AnnounceReorganisationRule:
                 for a reverse split of a restricted share, all of the investors' representatives
     needs       a security that has not matured; an unused salt; consistent terms; a record date that has not ended. A
                 mandatory reorganisation of a security must come after the end of every other unfinished action
-                that reorganises it or pays in it; there are at most 16 of these
+                that reorganises it or pays in it; there are at most 16 of these. From rules version 6 on, the deadline
+                of an exercise must not come before the next settlement of trades that an outage has delayed
     changes     the corporate action; its record date is scheduled
     refuses     (unknown_asset), (unknown_register), not_permitted, identifier_used, unknown_calendar, wrong_money,
                 bad_action (naming the invalid term), ineligible, below_floor, transfer_restricted, asset_is_pooled
