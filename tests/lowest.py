@@ -2,8 +2,8 @@
 
     python tests/lowest.py FOLDER
 
-It makes an environment in FOLDER with the base dependencies and the extra ``api``, and runs this checkout in it, with
-the core that is already compiled.
+It makes an environment in FOLDER with the base dependencies, and runs this checkout in it, with the core that is
+already compiled.
 """
 
 import json
@@ -22,7 +22,7 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 
 def install(folder: Path) -> Path:
     project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
-    pins = [one.replace(">=", "==") for one in (*project["dependencies"], *project["optional-dependencies"]["api"])]
+    pins = [one.replace(">=", "==") for one in project["dependencies"]]
     print("lowest:", *pins, flush=True)
     venv.create(folder, clear=True, symlinks=True)
     python = folder / "bin/python"
