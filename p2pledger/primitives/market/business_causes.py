@@ -1,6 +1,6 @@
 """The closed vocabulary of business causes: why units moved, from the side of one account.
 
-The values appear in statements, events and exports, so they never change their meaning. docs/integrating/history.md
+The values appear in statements, events and exports, so they never change their meaning. docs/reference/tables.md
 defines each.
 """
 

@@ -220,7 +220,7 @@ def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resume
 
 
 def test_the_manual_lists_every_cause_once():
-    page = (Path(__file__).parents[3] / "docs/integrating/history.md").read_text("utf-8")
+    page = (Path(__file__).parents[3] / "docs/reference/tables.md").read_text("utf-8")
     table = page.partition("| business | causes |")[2].partition("\n\n")[0]
     assert sorted(re.findall("`(.*?)`", table)) == sorted(BusinessCause)
 
