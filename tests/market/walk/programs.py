@@ -2,7 +2,7 @@
 
 from hashlib import sha256
 
-from p2pledger.market.features.programs.rows import ProgramRow, Slot, WakeUp
+from p2pledger.market.features.programs.rows import ProgramRow, Slot, Waiting, WakeUp
 from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Transfer
@@ -110,6 +110,8 @@ def plan_in(books, program):
 
 def add_ways(ways, before, operations, due):
     woken = [item.reference for item in due if item.kind is DueKind.WAKE_UP]
+    if any(item.kind is DueKind.RESUME_WAKE_UPS for item in due):  # They have waited for gas, and run in this block.
+        woken += [key[41:73] for key, _ in before.rows(Waiting)]
     for each in operations:
         if isinstance(each, WakeProgram):
             woken.append(each.program)
