@@ -9,7 +9,7 @@ cimport cython
 from cpython.buffer cimport PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.list cimport PyList_New
-from cpython.long cimport PyLong_AsLongAndOverflow, PyLong_CheckExact
+from cpython.long cimport PyLong_AsLongAndOverflow, PyLong_Check, PyLong_CheckExact
 from cpython.object cimport PyObject
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_New, PyTuple_SET_ITEM
@@ -1359,7 +1359,7 @@ cdef unsigned as_table(const p2l_state *state, object table) except? 0xffffffff:
     cdef unsigned number
     cdef int overflow = 0
     cdef long plain = -1
-    if PyLong_CheckExact(table):
+    if PyLong_Check(table):  # Most callers pass a member of an IntEnum.
         plain = PyLong_AsLongAndOverflow(table, &overflow)
     number = plain if 0 <= plain < P2L_TABLES else as_index(table, P2L_TABLES, "table")
     if p2l_state_width(state, number) == 0:

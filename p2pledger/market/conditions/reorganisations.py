@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from fractions import Fraction
+from functools import lru_cache
 from hashlib import sha256
 from itertools import islice
 from typing import Annotated, ClassVar, NamedTuple
@@ -162,6 +163,24 @@ class Credit(NamedTuple):
     fraction_of: Outturn | None = None
 
 
+@lru_cache(maxsize=64)  # Each page of holders needs the same fractions.
+def _in_smallest_units(
+    kind: ReorganisationKind, price: int, outturns: tuple[Outturn, ...], decimals: tuple[int, ...]
+) -> tuple[tuple[Term, ...], Fraction]:
+    """Convert outturns and a price. ``decimals`` are those of the old asset, of the money, and of each outturn."""
+    old, money, *scales = (10**each for each in decimals)
+    parts = tuple(
+        Term(
+            each.asset,
+            Fraction(each.new * scale, PRICE_SCALE * each.old * old) + (kind is ReorganisationKind.STOCK_DIVIDEND),
+            Fraction(each.fraction_price * money, PRICE_SCALE * scale),
+            each,
+        )
+        for each, scale in zip(outturns, scales, strict=True)
+    )
+    return parts, Fraction(price * money, PRICE_SCALE * scales[0]) if scales else Fraction(0)
+
+
 class Change:
     """The effect of one option of a reorganisation (by default that of holders who do not elect), in smallest units.
 
@@ -171,21 +190,10 @@ class Change:
 
     def __init__(self, books: Books, terms: AnnounceReorganisation, circulating: int, option: int = 0) -> None:
         self.terms, self.id, self.asset, self.circulating = terms, terms.id, terms.asset, circulating
-        chosen = [each for each in terms.outturns if each.option == (option or terms.default_option)]
-        named = {terms.asset, terms.money or terms.asset, *(each.asset for each in chosen)}
-        scale = {asset: 10 ** require_asset(books, asset).decimals for asset in named}
-        money = Fraction(scale[terms.money or terms.asset], PRICE_SCALE)
-        self.parts = tuple(
-            Term(
-                each.asset,
-                Fraction(each.new * scale[each.asset], PRICE_SCALE * each.old * scale[terms.asset])
-                + (terms.kind is ReorganisationKind.STOCK_DIVIDEND),
-                each.fraction_price * money / scale[each.asset],
-                each,
-            )
-            for each in chosen
-        )
-        self.price = terms.price * money / scale[chosen[0].asset] if chosen else Fraction(0)
+        chosen = tuple([each for each in terms.outturns if each.option == (option or terms.default_option)])
+        named = terms.asset, terms.money or terms.asset, *(each.asset for each in chosen)
+        decimals = tuple([require_asset(books, asset).decimals for asset in named])
+        self.parts, self.price = _in_smallest_units(terms.kind, terms.price, chosen, decimals)
         self.called = Fraction(1)
         """The share of each position for which the outturns are given."""
         self.kept = Fraction(terms.kind is ReorganisationKind.SPIN_OFF)
