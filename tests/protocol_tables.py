@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.forms import Operation, operation_name, versions_within
+from tests.market.test_operations_document import place_of
 
 UNDESCRIBED = "(describe this)"
 
@@ -38,8 +39,7 @@ def described(page_table: str, header: Sequence[str], rows: Sequence[Sequence[st
 
 
 def operation_link(kind: type[Operation]) -> str:
-    name = operation_name(kind)
-    return f"[{kind.code} {name}](../operations.md#{kind.code}-{name})"
+    return f"[{kind.code} {operation_name(kind)}](../{place_of(kind)})"
 
 
 def extensions(kind: type[Operation], version: int) -> Iterator[str]:

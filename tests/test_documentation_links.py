@@ -65,8 +65,9 @@ def test_cited_pages_exist() -> None:
 
 @pytest.mark.parametrize("page", sorted(set(DOCS.rglob("*.md")) - {DOCS / "README.md"}), ids=name_of)
 def test_an_index_lists_the_page(page: Path) -> None:
-    """The index of a page is the nearest other README.md, in its folder or above."""
-    index = next(readme for folder in page.parents if (readme := folder / "README.md") != page and readme.exists())
+    """The index of a page is named after its folder, or else the nearest other README.md in its folder or above."""
+    candidates = page.parent.with_suffix(".md"), *(folder / "README.md" for folder in page.parents)
+    index = next(candidate for candidate in candidates if candidate != page and candidate.exists())
     assert page in {file for file, _ in links(index)}, f"add the page to {name_of(index)}"
 
 
