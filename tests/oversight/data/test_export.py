@@ -192,4 +192,5 @@ def test_the_example_with_duckdb_in_the_manual(run: Command) -> None:
     run("register")
     assert set(names["balances"]) == {(row["party"], row["asset"], row["total"]) for row in read("register")}
     assert (FUND, SHARE, 250_000) in names["balances"]
-    assert all(f"| `{name}` |" in page for name in TABLES)
+    reference = (PAGE.parents[1] / "reference/tables.md").read_text("utf-8")
+    assert all(f"| `{name}` |" in reference for name in TABLES)
