@@ -18,6 +18,8 @@
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
 #   make lowest  a smoke test of the command line and the web server at the lowest declared versions
+#   make dist    the sdist and a manylinux wheel for this Python, in dist/
+#   make test-dist  the same, then runs the demo and the examples from the wheel, and from a Git URL
 #   make clean   removes what was built here, with the environment
 #
 # PYTHON=/path/to/python chooses an interpreter other than the system's. P2PLEDGER_REQUIRE_CORE=0 lets the environment
@@ -64,7 +66,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
 again:
 
 help:
@@ -157,6 +159,19 @@ aarch64: $(TOOLS_STAMP)
 lowest: $(INSTALL_STAMP)
 	@$(BIN)/python tests/lowest.py build/lowest
 
+# `build` makes the wheel from the sdist, in an environment of its own. The wheel runs on other machines, so it takes no
+# setting from this one. auditwheel tags it with the oldest glibc that has all the symbols it uses.
+dist: $(HOME_STAMP)
+	@rm -rf dist build/dist
+	@$(PIP) --group dist
+	env -u P2PLEDGER_WITHOUT_AVX512 -u P2PLEDGER_SANITIZE -u CFLAGS -u CPPFLAGS -u LDFLAGS P2PLEDGER_REQUIRE_CORE=1 \
+	  $(BIN)/python -m build --quiet --outdir build/dist
+	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m auditwheel repair --wheel-dir dist build/dist/*.whl
+	@mv build/dist/*.tar.gz dist/
+
+test-dist: dist
+	@$(BIN)/python tests/installed.py
+
 clean:
 	rm -rf $(VENV) build dist *.egg-info p2pledger/_core.c p2pledger/_core.*.so
 	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis
@@ -184,7 +199,7 @@ SYSTEM_PYTHON = $(shell /usr/bin/python3 -c '$(HAS_HEADERS)' 2>/dev/null && echo
 
 $(HOME_STAMP):
 	@set -eu; \
-	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3.11 python3 python3.12 python3.13 python3.14 python); do \
+	for candidate in $(or $(PYTHON),$(SYSTEM_PYTHON) python3.11 python3 python3.12 python3.13 python3.14 python3.15 python); do \
 	  if "$$candidate" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; then \
 	    if ! "$$candidate" -c 'import ensurepip, venv' >/dev/null 2>&1; then \
 	      echo "make: $$candidate has no venv module; install it (Debian, Ubuntu: apt-get install python3-venv)" >&2; exit 1; \
@@ -206,7 +221,7 @@ $(INSTALL_STAMP): $(HOME_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	fi
 	@echo "make: installing p2pledger, building the core"
 	@$(PIP) 'setuptools>=77' 'Cython>=3.1'
-	@$(PIP) --no-build-isolation --editable '.[api]'
+	@$(PIP) --no-build-isolation --editable .
 	@ls p2pledger/_core.*.so >/dev/null 2>&1 || echo "make: the core was not compiled; p2pledger runs its reference core, in plain Python" >&2
 	@touch $@
 

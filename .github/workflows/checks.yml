@@ -1,0 +1,32 @@
+# The checks that need only Python and gcc. Tests that need other programs or public data skip, and the run lists them.
+name: checks
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: checks-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [lint, lowest, test, test-slow, sanitize]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the slow tests build the earlier releases
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: make ${{ matrix.target }} PYTHON=python
