@@ -189,8 +189,8 @@ cdef extern from "p2l.h" nogil:
     void p2l_state_search(const p2l_state *state, unsigned table, p2l_search *searches, size_t count)
     int p2l_state_put(p2l_state *state, unsigned table, const uint8_t *key, const uint8_t *value, size_t size)
     int p2l_state_delete(p2l_state *state, unsigned table, const uint8_t *key, int *found)
-    int p2l_state_delete_prefix(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
-                                uint64_t *deleted)
+    int p2l_state_delete_page(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
+                              uint64_t *deleted)
     int p2l_state_delete_first(p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
                                uint64_t *deleted)
     void p2l_state_hash(p2l_state *state)
@@ -1888,9 +1888,9 @@ cdef class Branch(_State):
         finally:
             self.leave()
 
-    def delete_prefix(self, table, prefix):
-        """Deletes all rows whose key starts so; returns their number."""
-        return self.delete_many(table, prefix, False, 0)
+    def delete_prefix(self, table, prefix, limit=None):
+        """Delete the first ``limit`` rows whose keys have this prefix, or all, and return their number."""
+        return self.delete_many(table, prefix, False, _UINT64_MAX if limit is None else limit)
 
     def delete_below(self, table, key_prefix_exclusive, limit=None):
         """Deletes the rows whose key is below the given (start of a) key, the first ``limit``; returns their number."""
@@ -1911,7 +1911,7 @@ cdef class Branch(_State):
                 if is_below:
                     status = p2l_state_delete_first(state, number, span.data, span.size, limit, &deleted)
                 else:
-                    status = p2l_state_delete_prefix(state, number, span.data, span.size, &deleted)
+                    status = p2l_state_delete_page(state, number, span.data, span.size, limit, &deleted)
             self.finish(status)
             return deleted
         finally:

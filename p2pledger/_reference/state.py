@@ -280,10 +280,10 @@ class Branch:
         with self._owned() as tables:
             return tables.delete(*tables.check_key(table, key))
 
-    def delete_prefix(self, table: int, prefix: bytes) -> int:
-        """Delete all rows whose keys have this prefix, and return their number."""
+    def delete_prefix(self, table: int, prefix: bytes, limit: int | None = None) -> int:
+        """Delete the first ``limit`` rows whose keys have this prefix, or all, and return their number."""
         with self._owned() as tables:
-            return tables.delete_prefix(*tables.check_prefix(table, prefix))
+            return tables.delete_prefix(*tables.check_prefix(table, prefix), limit)
 
     def delete_below(self, table: int, key_prefix_exclusive: bytes, limit: int | None = None) -> int:
         """Delete up to ``limit`` rows whose keys are below the given key or prefix, and return their number."""

@@ -190,10 +190,15 @@ class Tables:
             node = None
         return path, node
 
-    def delete_prefix(self, table: int, prefix: bytes) -> int:
+    def delete_prefix(self, table: int, prefix: bytes, limit: int | None = None) -> int:
         path, node = self._prefix_path(table, prefix)
         if node is None:
             return 0
+        if limit is not None:
+            keys = [leaf.key for leaf, _ in zip(_leaves(node), range(limit), strict=False)]
+            for key in keys:
+                self.delete(table, key)
+            return len(keys)
         count = sum(1 for _ in _leaves(node))
         self.tops[table] = _rebuild(path, prefix, None)
         self.counts[table] -= count

@@ -187,6 +187,9 @@ void p2l_state_search(const struct p2l_state *state, unsigned table, struct p2l_
 /* The same before these rows are written: it also loads the neighbours of each path, whose references a copy counts. */
 void p2l_state_prefetch(const struct p2l_state *state, unsigned table, struct p2l_search *searches, size_t count);
 int p2l_state_delete(struct p2l_state *state, unsigned table, const uint8_t *key, int *found);
+/* Deletes the first `limit` rows with the prefix. */
+int p2l_state_delete_page(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
+                          uint64_t *deleted);
 int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,
                             uint64_t *deleted);
 int p2l_state_delete_below(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size,

@@ -58,7 +58,9 @@ def test_scans(compiled: ModuleType) -> None:
     assert until_it_succeeds(compiled, lambda: compiled.empty_state({1: 1})) == 1
 
 
-@pytest.mark.parametrize("write", ["put", "overwrite", "delete", "delete_prefix", "delete_below", "execute_plain"])
+@pytest.mark.parametrize(
+    "write", ["put", "overwrite", "delete", "delete_prefix", "delete_page", "delete_below", "execute_plain"]
+)
 def test_writes(compiled: ModuleType, write: str) -> None:
     branch = world(compiled)
     for i in range(300):
@@ -82,6 +84,8 @@ def test_writes(compiled: ModuleType, write: str) -> None:
                     assert branch.delete(0, b"\0\x55")
                 case "delete_prefix":
                     assert branch.delete_prefix(0, b"\1") == 44
+                case "delete_page":
+                    assert branch.delete_prefix(0, b"\1", 21) == 21
                 case "delete_below":
                     assert branch.delete_below(0, b"\0\xf1") == 241
                 case "execute_plain":

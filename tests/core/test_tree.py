@@ -169,7 +169,8 @@ def test_a_long_walk_with_wide_keys(compiled: ModuleType) -> None:
                 case 3:
                     results = [branch.delete(table, key) for branch in pair]
                 case 4:
-                    results = [branch.delete_prefix(table, prefix) for branch in pair]
+                    limit = rng.choice((None, 0, 1, 2, 5))
+                    results = [branch.delete_prefix(table, prefix, limit) for branch in pair]
                 case 5:
                     limit = rng.choice((None, 0, 1, 2, 5))
                     results = [branch.delete_below(table, prefix, limit) for branch in pair]
@@ -417,6 +418,10 @@ class Nosy(int):
         self.look()  # type: ignore[attr-defined]
         return int(self) >= other
 
+    def __lt__(self, other: int) -> bool:
+        self.look()  # type: ignore[attr-defined]
+        return int(self) < other
+
 
 def test_a_branch_in_use_refuses_a_second_user(core: ModuleType) -> None:
     branch = core.empty_state(TABLES).branch()
@@ -429,15 +434,17 @@ def test_a_branch_in_use_refuses_a_second_user(core: ModuleType) -> None:
                 call()
             refused += 1
 
-    branch.put(Nosy(0, intrude), b"k", b"v")
+    with pytest.raises(ValueError):  # The compiled core compares only a number that it is about to refuse.
+        branch.put(Nosy(-1, intrude), b"k", b"v")
     assert refused == 4
+    branch.put(0, b"k", b"v")
     assert branch.get(0, b"k") == b"v"
 
 
 def test_a_version_released_in_the_middle_of_a_read_finishes_it(core: ModuleType) -> None:
     version = filled(core)
     rows = version.scan(2)
-    assert version.scan(Nosy(2, version.release)) == rows
+    assert version.scan(2, limit=Nosy(len(rows), version.release)) == rows
     with pytest.raises(StateReleased):
         version.root()
 

@@ -249,8 +249,10 @@ class Books:
         The state is read page by page, so stopping early is cheap. Deletions and changes during the iteration are seen;
         new rows are not.
         """
-        if issubclass(kind, PartRow) and not prefix:
+        if not prefix and issubclass(kind, PartRow):
             prefix = kind.prefix()  # Other kinds stand in the same table.
+        if not self._journal.get(kind.table) and not self._state.scan(kind.table, prefix, after, 1):
+            return  # Most searches find nothing.
         journal = self._journal.setdefault(kind.table, {})
         ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
         written = sorted(ahead, reverse=True)

@@ -931,7 +931,8 @@ int p2l_state_delete_prefix(struct p2l_state *state, unsigned table, const uint8
     return status;
 }
 
-/* The leaf after `*skipped` others, or an earlier one if that is not below the bound. NULL if the subtree ends first. */
+/* The leaf after `*skipped` others, or an earlier one if that is not below the bound. NULL if the subtree ends first.
+ * A size of zero means no bound. */
 static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8_t *bound, size_t size,
                                         uint64_t *skipped)
 {
@@ -940,10 +941,44 @@ static const struct p2l_node *leaf_skip(const struct p2l_node *node, const uint8
         if (found != NULL)
             return found;
     }
-    if (*skipped == 0 || memcmp(leaf_key(node), bound, size) >= 0)
+    if (*skipped == 0 || (size > 0 && memcmp(leaf_key(node), bound, size) >= 0))
         return node;
     --*skipped;
     return NULL;
+}
+
+/* Walks to the first row that stays, and removes the subtrees left of that path which lie inside the prefix. */
+int p2l_state_delete_page(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,
+                          uint64_t *deleted)
+{
+    const struct p2l_node *subtree = prefix_subtree(state, table, prefix, size), *kept = NULL;
+    struct p2l_node **slot = &state->tops[table];
+    uint8_t key[P2L_KEY_WIDTH_MAX];
+    int status = P2L_OK;
+
+    if (subtree != NULL && state->counts[table] > limit)
+        kept = leaf_skip(subtree, NULL, 0, &limit);
+    if (kept == NULL)
+        return p2l_state_delete_prefix(state, table, prefix, size, deleted);
+    *deleted = 0;
+    memcpy(key, leaf_key(kept), state->widths[table]);
+    while (!is_leaf(*slot)) {
+        struct fork *own = fork_own(state, slot);
+        unsigned side;
+        if (own == NULL) {
+            status = P2L_NO_MEMORY;
+            break;
+        }
+        side = key_bit(key, own->node.mark);
+        if (side && own->node.mark >= 8 * size) {
+            *deleted += leaves_count(own->child[0]);
+            fork_remove(state, slot, 0);
+        } else {
+            slot = &own->child[side];
+        }
+    }
+    state->counts[table] -= *deleted;
+    return status;
 }
 
 int p2l_state_delete_first(struct p2l_state *state, unsigned table, const uint8_t *prefix, size_t size, uint64_t limit,

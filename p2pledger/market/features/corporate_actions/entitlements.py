@@ -120,7 +120,7 @@ def forget_next(books: Books, identifier: bytes, limit: int) -> int:
         return len(keys)
 
     def in_core(branch: core.Branch, most: int) -> int:
-        return sum([branch.delete(Entitled.table, key) for key, _ in branch.scan(Entitled.table, prefix, None, most)])
+        return branch.delete_prefix(Entitled.table, prefix, most)
 
     return in_runs(books, limit, in_core, in_python)
 
