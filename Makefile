@@ -18,6 +18,7 @@
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
 #   make lowest  a smoke test of the command line and the web server at the lowest declared versions
+#   make docs    the manual as a site with search, in build/site; needs npm, but no compiler
 #   make dist    the sdist and a manylinux wheel for this Python, in dist/
 #   make test-dist  the same, then runs the demo and the examples from the wheel, and from a Git URL
 #   make clean   removes what was built here, with the environment
@@ -66,7 +67,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
 again:
 
 help:
@@ -95,6 +96,10 @@ test-full: test-all
 
 test-docs: $(TOOLS_STAMP)
 	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py $(PYTEST_ARGS)
+
+docs: $(HOME_STAMP)
+	@$(PIP) --group docs
+	@$(BIN)/python docs/site/build.py
 
 lint: $(TOOLS_STAMP)
 	$(BIN)/python -m ruff check .

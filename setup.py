@@ -1,4 +1,4 @@
-"""Builds the one extension, p2pledger._core, from Cython and C. Everything else stands in pyproject.toml.
+"""Builds the one extension, p2pledger._core, from Cython and C, and adds the manual. The rest is in pyproject.toml.
 
 The extension is optional. Where there is no C compiler, or the sources do not compile, the installation goes
 on and the package runs on p2pledger/_reference/: same results, far slower. Environment variables:
@@ -14,6 +14,7 @@ chooses at run time, so that one build runs on every machine of its architecture
 """
 
 import os
+import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -22,6 +23,7 @@ from pathlib import Path
 
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
+from setuptools.command.build_py import build_py
 
 CORE_SOURCE = "p2pledger/_core.pyx"
 NATIVE = "p2pledger/native"
@@ -111,7 +113,21 @@ class BuildCore(build_ext):
             )
 
 
+class BuildWithManual(build_py):
+    """Copies the manual into the package, for ``p2pledger docs``. An editable install reads the checkout's."""
+
+    def run(self) -> None:
+        super().run()
+        if self.editable_mode:
+            return
+        manual = Path(self.build_lib, "p2pledger", "_manual")
+        shutil.rmtree(manual, ignore_errors=True)
+        for page in *Path().glob("*.md"), *Path().glob("docs/**/*.md"):
+            (manual / page).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(page, manual / page)
+
+
 setup(
     ext_modules=[core_extension()] if Path(CORE_SOURCE).exists() else [],
-    cmdclass={"build_ext": BuildCore},
+    cmdclass={"build_ext": BuildCore, "build_py": BuildWithManual},
 )

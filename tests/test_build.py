@@ -32,7 +32,7 @@ def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
     Where the C compiler is going to fail, Cython gets an empty module: translating the real one takes many seconds.
     """
     built = shutil.ignore_patterns("*.so", "_core.c", "__pycache__")
-    for name in ("p2pledger", "p2pledger-stubs"):
+    for name in ("p2pledger", "p2pledger-stubs", "docs"):
         shutil.copytree(REPOSITORY / name, target / name, ignore=built)
     for name in ("pyproject.toml", "setup.py", "LICENSE"):
         shutil.copy(REPOSITORY / name, target)
@@ -137,6 +137,11 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
     assert "REFERENCE CORE" in said
     assert list((libraries_of(tmp_path / "environment") / "p2pledger").glob("_core.*.so")) == []
     assert "reference core" in run(python, "-m", "p2pledger", "version").lower()
+    shutil.rmtree(tmp_path / "source")
+    assert "| who may |" in run(python, "-m", "p2pledger", "docs", "operations", "transfer")
+    manual = Path(run(python, "-m", "p2pledger", "docs", "--path").strip())
+    assert manual.is_relative_to(tmp_path / "environment")
+    assert len(list(manual.rglob("*.md"))) == len(list(REPOSITORY.glob("docs/**/*.md")))
 
 
 def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:

@@ -71,6 +71,12 @@ def test_an_index_lists_the_page(page: Path) -> None:
     assert page in {file for file, _ in links(index)}, f"add the page to {name_of(index)}"
 
 
+def test_bars_in_the_code_of_a_table_are_escaped() -> None:
+    """GitHub ends the cell at such a bar, and drops the rest of the row."""
+    rows = [(name_of(page), row) for page in PAGES for row in re.findall(r"^\|.*", prose(page), re.MULTILINE)]
+    assert [(page, row) for page, row in rows if re.search(r"(?<!\\)\|", " ".join(row.split("`")[1::2]))] == []
+
+
 def test_no_page_has_a_conflict_marker() -> None:
     marked = [name_of(page) for page in PAGES if re.search("^(<{7}|>{7}) ", page.read_text(encoding="utf-8"), re.M)]
     assert marked == []

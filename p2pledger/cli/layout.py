@@ -436,6 +436,7 @@ SECTIONS: Final = {
     "Start here": (
         Entry("demo", "Settle trades on a temporary cluster, and verify the result.", "operating.demo:demo"),
         _CLUSTER,
+        Entry("docs", "Read the manual: guides, exit codes and reason codes.", "operating.manual:docs"),
     ),
     "Trade and settle": (
         _TX,

@@ -119,6 +119,7 @@ def lacks_text(line: ShortLine) -> str:
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
+    from p2pledger.primitives.notation.operations import NAMES
     from p2pledger.primitives.reasons import Reason, sentence_of
 
     say(sentence_of(code))
@@ -129,7 +130,8 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         say(f"  rule:  {rule}")
     if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
         return  # The program's source explains it, and the reference does not.
-    otherwise = f"docs/reference/operations.md lists the preconditions and refusals of {operation or 'each operation'}"
+    page = f"operations {operation}" if operation.replace("-", "_") in NAMES else "operations"
+    otherwise = f"'p2pledger docs {page}' lists the preconditions and refusals"
     say(f"  next:  {AFTER_REFUSAL.get(Reason(code).title, otherwise)}")
 
 

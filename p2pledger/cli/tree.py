@@ -116,8 +116,7 @@ class Root(Commands, Group):
             formatter.write_heading(heading)
             with formatter.indentation():
                 formatter.write_dl([(entry.name.ljust(widest), entry.summary) for entry in entries])
-        formatter.write_text("Options: --version, --install-completion, --allow-stale (accept old state).")
-        formatter.write_text("Every command takes --help. Exit codes: docs/reference/commands.md.")
+        formatter.write_text("Options: --help, --version, --install-completion, --allow-stale (old state).")
 
 
 def build_app() -> typer.Typer:

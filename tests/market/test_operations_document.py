@@ -40,13 +40,12 @@ HEADINGS = ("who may", "signed by", "needs", "changes", "refuses", "asks")
 TITLES = {
     "accounts": "Holdings, accounts and native money",
     "ballots": "Holders' votes",
-    "board": "The over-the-counter board",
+    "board": "Over-the-counter board",
     "cap_table": "Cap tables",
     "confidential": "Confidential pools",
     "cross_ledger": "Trades across ledgers",
     "drafts": "Posted drafts",
     "escrow": "Escrows",
-    "exchange": "The exchange",
     "faults": "Parked tasks",
     "links": "Links between registers",
     "offerings": "Offerings and campaigns",
@@ -190,9 +189,10 @@ def operation_part(kind: type[Operation]) -> Iterator[str]:
 def document() -> tuple[str, dict[str, str]]:
     """Return the index, and the page of each feature that has operations."""
     index, pages = [PREAMBLE, "| page | operations |", "|---|---|"], {}
-    for feature in (feature for feature in FEATURES if feature.rules):
+    features = {TITLES.get(each.name, each.name.capitalize()): each for each in FEATURES if each.rules}
+    for title, feature in sorted(features.items()):
         kinds = sorted(feature.rules, key=lambda kind: kind.code)
-        page, title = PAGE_OF[kinds[0]], TITLES.get(feature.name, feature.name.capitalize())
+        page = PAGE_OF[kinds[0]]
         index.append(f"| [{title}](operations/{page}.md) | {', '.join(map(operation_name, kinds))} |")
         lines = [f"# {title}", "", GENERATED, "", "[Operations](../operations.md) explains the tables.", ""]
         lines += ["| code | operation | summary |", "|---|---|---|"]

@@ -34,7 +34,7 @@ app = typer.Typer(help="Change members, validators and rules by vote.", no_args_
 _POLL_S: Final = 0.25
 
 _File = Annotated[
-    Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (docs/operating/governance.md).")
+    Path | None, typer.Argument(metavar="[FILE]", help="The changes, in TOML (see 'p2pledger docs governance').")
 ]
 _Number = Annotated[str, typer.Argument(metavar="NUMBER", help="The proposal's number, or a prefix of its identifier.")]
 _Set = Annotated[
@@ -257,7 +257,7 @@ def _written(file: Path | None, settings: Sequence[str], title: str) -> Proposal
 
     if (file is None) != bool(settings) or not all("=" in setting for setting in settings):
         raise InvalidInput(
-            "give either a file or --set NAME=VALUE", hint="docs/operating/governance.md shows both", code="usage"
+            "give either a file or --set NAME=VALUE", hint="'p2pledger docs governance' shows both", code="usage"
         )
     if file is not None:
         loaded = ProposalFile.load(file)

@@ -97,7 +97,7 @@ def attendance(common: Common) -> None:
     """Show each validator's made, missed and withheld proposals.
 
     The counts are one node's observations since its start. A leader's turn is excused if that node has no reason to
-    blame the leader. Ask several nodes before a vote (docs/operating/monitoring.md).
+    blame the leader. Ask several nodes before a vote (see 'p2pledger docs monitoring').
 
     \b
     Example: p2pledger network validators attendance --node CCDC

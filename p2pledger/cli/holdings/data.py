@@ -100,7 +100,8 @@ def export(
 ) -> None:
     """Export ledger tables, in one file per 1,000 blocks. Existing files are skipped.
 
-    With --follow, keep a data set current in a folder or on S3-compatible storage (docs/integrating/export-and-sql.md).
+    With --follow, keep a data set current in a folder or on S3-compatible storage
+    (see 'p2pledger docs export-and-sql').
 
     Needs a cluster with an index: p2pledger cluster up --index.
 
@@ -228,7 +229,7 @@ def sql(
 ) -> None:
     """Query the ledger in SQL, read-only.
 
-    The tables are those of 'report export', and the dialect is DuckDB's (docs/integrating/export-and-sql.md).
+    The tables are those of 'report export', and the dialect is DuckDB's (see 'p2pledger docs export-and-sql').
 
     Needs a cluster with an index: p2pledger cluster up --index.
 

@@ -81,7 +81,7 @@ def run(
         typer.Option(
             "--network",
             metavar="FILE",
-            help="A network.toml that sets the links' latency, bandwidth and loss (docs/operating/benchmarks.md).",
+            help="A network.toml that sets the links' latency, bandwidth and loss (see 'p2pledger docs benchmarks').",
         ),
     ] = None,
     as_json: JsonOption = False,

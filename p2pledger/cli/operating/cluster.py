@@ -97,7 +97,7 @@ def up(
     """Start a cluster, or resume the one in the directory. Ctrl-C stops it cleanly.
 
     A node that cannot start is reported and skipped, provided that the others form a quorum. The directory keeps a copy
-    of the --network manifest (docs/operating/benchmarks.md); --network none removes it.
+    of the --network manifest (see 'p2pledger docs benchmarks'); --network none removes it.
 
     \b
     Examples: p2pledger cluster up --seed 7

@@ -62,7 +62,9 @@ def draft(
     write_new(file, founding.text.encode())
     _show(founding, file, as_json)
     if not founding.parameters.retention_days:
-        say("recommended: set retention_days, or every finished record stays in memory (docs/market/retention.md)")
+        say(
+            "recommended: set retention_days, or every finished record stays in memory (see 'p2pledger docs retention')"
+        )
     say(f"next: send {file} to all founders; each runs 'p2pledger network genesis sign'")
 
 
@@ -155,7 +157,7 @@ def _show(founding: Founding, file: Path, as_json: bool) -> None:
     for sentence in founding.unused():
         warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
-        say("warning: without voted_powers an operator can appoint regulators alone (docs/operating/governance.md)")
+        say("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")
     if as_json:
         about = {"file": str(file), "genesis_hash": genesis.hash.hex(), "quorum": quorum, "total_weight": weight}
         emit("p2pledger.genesis/1", {**about, **asdict(founding)})

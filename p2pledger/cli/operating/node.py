@@ -312,7 +312,7 @@ def backup(
     else:
         print(f"{file}: height {height:,}, {file.stat().st_size:,} bytes")
     if institution.card.is_member:
-        say(f"the member key, {institution.member_key_file}, is not in it (docs/integrating/keys.md)")
+        say(f"the member key, {institution.member_key_file}, is not in it (see 'p2pledger docs integrating/keys')")
 
 
 @app.command()
@@ -342,7 +342,7 @@ def restore(
     if institution.card.is_member and member_key is None:
         say(
             f"the member key is not here: put it at {institution.member_key_file}, or replace it "
-            f"(docs/integrating/keys.md)"
+            f"(see 'p2pledger docs integrating/keys')"
         )
     _tell_new_key("restore", institution, as_json, height=height)
 
@@ -428,7 +428,7 @@ def clear_stop(
         say("no node here has a safety stop")
     for name, reason in stops.items():
         if not yes:
-            hint = "Follow docs/operating/forks.md, then run this again with --yes"
+            hint = "Follow 'p2pledger docs forks', then run this again with --yes"
             raise InvalidInput(f"{name} stopped for safety", why=reason, hint=hint, code="usage")
         safety_stop.clear_stop(folders[name])
         say(f"{name} may start again; it had stopped with {reason}")

@@ -84,7 +84,9 @@ def prune(
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
         say(f"More blocks stay than --keep asks for: {hold.waiting()}.")
     else:
-        say("More blocks stay than --keep asks for: a node prunes only below a snapshot (docs/operating/storage.md).")
+        say(
+            "More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage')."
+        )
 
 
 @app.command("prune-index")

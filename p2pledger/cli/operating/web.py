@@ -55,7 +55,7 @@ def web(
 ) -> None:
     """Serve the explorer and the HTTP API.
 
-    It runs until Ctrl-C, beside a node that keeps an index (docs/integrating/http-api.md).
+    It runs until Ctrl-C, beside a node that keeps an index (see 'p2pledger docs http-api').
 
     \b
     Example: p2pledger node web --port 8080

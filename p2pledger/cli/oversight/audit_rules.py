@@ -74,7 +74,7 @@ def check(
     """Run the audit rules over the whole ledger.
 
     Findings are added to the exceptions list. Exit code 1 while an exception is open, 2 if a rule cannot be run. Needs
-    a cluster with an index (docs/integrating/export-and-sql.md).
+    a cluster with an index (see 'p2pledger docs export-and-sql').
 
     \b
     Example: p2pledger audit check --rules our-rules.toml

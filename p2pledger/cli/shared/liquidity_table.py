@@ -85,7 +85,7 @@ def venues_text(report: Report) -> str:
     supply = "conserved" if report.supply_conserved else "NOT CONSERVED"
     lines = [
         f"\n{_comparison(report.ways, report.currency, report.decimals, more)}\n",
-        "The ledger ran all four ways. docs/market/gross-and-net.md defines each row.",
+        "The ledger ran all four ways. 'p2pledger docs gross-and-net' defines each row.",
         *(f"FINDING  {finding}" for finding in report.findings),
         f"{report.trades:,} trades; state roots {roots}, supply {supply}; {report.seconds:.1f} s",
         f"VERDICT: {'GREEN' if report.passed else 'RED'}",

@@ -36,7 +36,7 @@ def init(
     """Write a first configuration of the gateway.
 
     It has one session, a random password, and a self-signed TLS certificate for this machine
-    (docs/integrating/fix.md).
+    (see 'p2pledger docs integrating/fix').
 
     \b
     Example: p2pledger fix init gateway --as VENUE-A --client BROKER1 --account broker-1
@@ -76,7 +76,8 @@ def serve(
 ) -> None:
     """Run the gateway: orders, market data, trade capture, allocation and drop copy.
 
-    It runs until Ctrl-C or SIGTERM, logs to standard error, and needs a node with an index (docs/integrating/fix.md).
+    It runs until Ctrl-C or SIGTERM, logs to standard error, and needs a node with an index
+    (see 'p2pledger docs integrating/fix').
 
     \b
     Example: p2pledger fix serve gateway/gateway.toml
@@ -119,7 +120,8 @@ def echo(
     """Test a FIX engine against the gateway's session layer.
 
     It listens on 127.0.0.1 as ISLD, for TW44 (FIX 4.4) and TW50SP2 (FIX 5.0 SP2), until Ctrl-C. It sends messages of
-    types D and d back, and needs no ledger. Sequence numbers restart at each logon (docs/integrating/fix.md).
+    types D and d back, and needs no ledger. Sequence numbers restart at each logon
+    (see 'p2pledger docs integrating/fix').
 
     \b
     Example: p2pledger fix echo --port 9878

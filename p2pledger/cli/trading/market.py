@@ -70,8 +70,6 @@ _FORMATS: Final = {
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
 """The defaults of the command for ``instruct``, whose schema has none for these fields."""
 
-_REFERENCE: Final = "docs/reference/operations.md says who may send the operation."
-
 ZoneOption: Final = typer.Option(
     "--zone",
     metavar="ZONE",
@@ -180,7 +178,8 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     with_signature(run, inspect.Signature([*parameters, *sending_parameters(_FileSending if has_draft else Sending)]))
     single = typer.Typer(add_completion=False, rich_markup_mode=None)
     used = {placeholder(item).removesuffix(",...") for item in kind.form}
-    epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), _REFERENCE])
+    reference = f"'p2pledger docs operations {operation}' says who may send it."
+    epilog = " ".join([*(f"{word} is {form}." for word, form in _FORMATS.items() if word in used), reference])
     if lists:
         epilog = f"A list option may be repeated, and its items add up. {epilog}"
     epilog = f"{note_on_omitted_terms(operation)} {epilog}".lstrip()

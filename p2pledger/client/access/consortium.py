@@ -219,7 +219,7 @@ class Consortium:
             return account
         hint = suggestion(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
         if has_key:
-            hint = "A key of this name is here, but no party has the name (docs/integrating/keys.md)"
+            hint = "A key of this name is here, but no party has the name (see 'p2pledger docs integrating/keys')"
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
 
     def session_name(self, member: str) -> str:

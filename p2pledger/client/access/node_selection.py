@@ -130,7 +130,7 @@ def _submit_elsewhere(client: Client, name: str, places: Sequence[Place], keypai
 def _failure(institution: Institution, failures: Sequence[P2PLedgerError]) -> P2PLedgerError:
     for failure in failures:
         if failure.code == "stranger":
-            failure.hint = f"{institution.card.name} has to be voted in first (docs/operating/running-a-network.md)"
+            failure.hint = f"{institution.card.name} has to be voted in first (see 'p2pledger docs running-a-network')"
             return failure
     for failure in failures:
         if failure.code == "wrong_genesis" and failure.hint:  # It says which side has to accept a restart.

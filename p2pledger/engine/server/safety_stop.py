@@ -22,7 +22,7 @@ _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
 STOP_HINT: Final = (
-    "Find the cause (docs/operating/forks.md). "
+    "Find the cause (see 'p2pledger docs forks'). "
     "Unless the node is on the abandoned branch of a fork, run: p2pledger node clear-stop"
 )
 
@@ -70,7 +70,8 @@ def require_not_ended(directory: Path, genesis: Genesis) -> None:
             "this node has left its chain for a restart",
             where=str(directory),
             why="a further vote could finalise a block that the restart does not keep",
-            hint="When the members have signed: p2pledger network restart accept (docs/operating/disaster-recovery.md)",
+            hint="When the members have signed: p2pledger network restart accept "
+            "(see 'p2pledger docs disaster-recovery')",
             code="restart_pending",
         )
 

@@ -44,7 +44,7 @@ from p2pledger.primitives.text.parsers import parse_json
 
 SCRUB_FILE: Final = "scrub.json"
 FIRST_PASS_S: Final = 30.0
-REPAIR_HINT: Final = "Check the disk, and keep the files; docs/operating/storage.md says where to find a good copy"
+REPAIR_HINT: Final = "Check the disk, and keep the files; 'p2pledger docs storage' says where to find a good copy"
 _BETWEEN_PASSES_S: Final = 6 * 3_600.0
 _AFTER_UNLISTED_S: Final = 600.0
 _FIRST_RETRY_S: Final = 1.0

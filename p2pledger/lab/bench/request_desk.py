@@ -56,7 +56,7 @@ def _reason(given: Reason | str) -> Reason:
     if not isinstance(given, str):
         return Reason(given)
     if given.upper() not in Reason.__members__:
-        hint = meant(given, [each.title for each in Reason]) or "docs/reference/reason-codes.md lists them"
+        hint = meant(given, [each.title for each in Reason]) or "'p2pledger docs reason-codes' lists them"
         raise InvalidInput(f"there is no reason {given!r} to expect", hint=hint, code="bad_workload")
     return Reason[given.upper()]
 

@@ -175,7 +175,7 @@ class Setup:
         raise InvalidInput(
             f"{self.member} cannot define the test assets of this workload",
             why="that needs the key of a member that keeps a register",
-            hint=f"{places} a workload that uses existing assets (docs/operating/load.md)",
+            hint=f"{places} a workload that uses existing assets (see 'p2pledger docs load')",
             code="no_register",
         )
 

@@ -20,7 +20,7 @@ __all__ = ["BUILT_IN", "Rule", "load_rules"]
 
 BUILT_IN: Final = Path(__file__).with_name("rules.toml")
 _FIELDS: Final = ("sql", "description", "key")
-_FORM: Final = 'A rule is a line [its-name], and below it sql = "SELECT ..." (docs/integrating/export-and-sql.md)'
+_FORM: Final = """A rule is a line [its-name], and below it sql = "SELECT ..." (see 'p2pledger docs export-and-sql')"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -142,7 +142,7 @@ class _Engine:
         if message.startswith("Out of Memory Error"):
             return too_much_memory(self._limits)
         if message.startswith("Permission Error"):
-            hint = "To join other data, export the tables and use DuckDB itself (docs/integrating/export-and-sql.md)"
+            hint = "To join other data, export the tables and use DuckDB itself (see 'p2pledger docs export-and-sql')"
             return InvalidInput(
                 "files are refused: a query reads only the ledger", why=why, hint=hint, code="sql_attaches"
             )

@@ -28,12 +28,12 @@ _MAX_SHOWN: Final = 4
 _KEPT: Final = ("damaged-*", f"{INDEX_FOLDER}/damaged-*")
 _SNAPSHOT_ADVICE: Final = "check the disk; until a snapshot succeeds, restarts take longer and pruning cannot advance"
 _REPAIRS_ADVICE: Final = f"check the disk; to reset the count, delete {SCRUB_FILE} while the node is stopped"
-_KEPT_ADVICE: Final = "they may hold the last copy of something: docs/operating/storage.md says when they can go"
-_STATES_ADVICE: Final = "docs/operating/monitoring.md explains the states"
+_KEPT_ADVICE: Final = "they may hold the last copy of something: 'p2pledger docs storage' says when they can go"
+_STATES_ADVICE: Final = "'p2pledger docs monitoring' explains the states"
 _SIGNER_ADVICE: Final = "; check the signer and its device: the node uses it again by itself"
 _CLOCK_ADVICE: Final = "synchronise the clocks with NTP; a block with a wrong time cannot be taken back"
 _NOTABLE_MS: Final = 500
-_QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow docs/operating/disaster-recovery.md"
+_QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow 'p2pledger docs disaster-recovery'"
 
 
 def node_checks(directory: Path | None) -> list[dict[str, Any]]:

@@ -222,7 +222,7 @@ def refuse_voted_only(names: Iterable[str]) -> None:
             raise InvalidInput(
                 f"only a vote can set {name}: a genesis does not have it",
                 hint=f"On a running network: p2pledger network proposal make --set {name}=VALUE "
-                "(docs/operating/capacity.md)",
+                "(see 'p2pledger docs capacity')",
                 code="usage",
             )
 

@@ -172,7 +172,7 @@ class ServiceBond(Operation):
     per: Amount
     """The holding for which the terms give the payments."""
     terms: Annotated[bytes, within(1, 4_096)]
-    """The canonical encoding of the terms (docs/market/contracts.md)."""
+    """The canonical encoding of the terms (see 'p2pledger docs contracts')."""
     record_days: Annotated[int, within(1, 30)] = 1
     """Business days from the record date to the payment date."""
     rounding: Rounding = Rounding.DOWN

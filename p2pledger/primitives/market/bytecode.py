@@ -255,6 +255,6 @@ def scan_deployment(bytecode: bytes, rules_version: int = NEWEST_RULES) -> Scan:
 def require_nothing_missing(scan: Scan, where: str = "") -> None:
     """Raise InvalidInput ``missing_feature`` if the machine cannot run all of the scanned code."""
     if scan.missing is not None:
-        hint = "docs/reference/protocol/programs.md lists what the machine has, and the ledger's functions"
+        hint = "'p2pledger docs protocol/programs' lists what the machine has, and the ledger's functions"
         what = f"the program needs {scan.missing.name}, which this machine lacks"
         raise InvalidInput(what, where=where or f"position {scan.missing.pc}", hint=hint, code="missing_feature")

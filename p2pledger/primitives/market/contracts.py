@@ -51,7 +51,7 @@ class AgreeContract(Operation):
     """The counterparty."""
     salt: Salt
     terms: Annotated[bytes, within(1, 4_096)]
-    """The canonical encoding of the terms (docs/market/contracts.md)."""
+    """The canonical encoding of the terms (see 'p2pledger docs contracts')."""
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of prices and rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0

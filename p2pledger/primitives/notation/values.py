@@ -233,7 +233,7 @@ def operation_kind(name: str) -> type[Operation]:
     """The operation of this name; a dash is as good as an underscore. InvalidInput ``unknown_operation``."""
     found = NAMES.get(name.replace("-", "_"))
     if found is None:
-        hint = meant(name.replace("-", "_"), NAMES) or "docs/reference/operations.md lists them all"
+        hint = meant(name.replace("-", "_"), NAMES) or "'p2pledger docs operations' lists them all"
         raise InvalidInput(f"{name!r} is not an operation", hint=hint, code="unknown_operation")
     return found
 

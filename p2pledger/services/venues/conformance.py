@@ -166,7 +166,7 @@ class _LedgerSteps:
 
     async def _standing(self) -> str:
         if (await self._client.venue_standing(self._venue)).statement.expelled == "yes":
-            raise Failed("it is expelled", "Only a vote reinstates it (docs/operating/governance.md)")
+            raise Failed("it is expelled", "Only a vote reinstates it (see 'p2pledger docs governance')")
         return "not expelled"
 
     async def _entries(self) -> str:

@@ -69,7 +69,7 @@ class BlockAnswer:
 
 @dataclass(frozen=True, slots=True)
 class OperationLine:
-    """An operation by its name, with its fields as people write them (docs/reference/operations.md)."""
+    """An operation by its name, with its fields as people write them (see 'p2pledger docs operations')."""
 
     operation: str
     fields: Mapping[str, Any]

@@ -227,7 +227,7 @@ async def test_a_safety_stop_lasts_until_the_operator_acts(tmp_path: Path, code:
     config = make_directory(tmp_path, genesis_of(1), 0)
     with pytest.raises(NodeStopped) as stopped:
         await serve(config, make_peer=make)
-    assert ("forks.md" in stopped.value.hint) == (remedy != "none")
+    assert ("p2pledger docs forks" in stopped.value.hint) == (remedy != "none")
     for _ in range(2 * (remedy != "none")):
         with pytest.raises(InvalidInput, match=f"{code}: two blocks are final.*clear-stop") as caught:
             await serve(config)

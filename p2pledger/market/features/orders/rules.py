@@ -80,7 +80,7 @@ class OrderRule:
                 target outside the scope; an asset if there is a quantity. *release*: the order to lift, which must be
                 in force, and no terms of its own.
                 The expiry and the appeal deadline are in the future, or 0.
-    changes     each unit in scope, by the table of powers (docs/market/regulatory-orders.md); the order; the flags of
+    changes     each unit in scope, by the table of powers ('p2pledger docs regulatory-orders'); the order; the flags of
                 the affected accounts or asset, while the order applies; its expiry is scheduled
     refuses     not_permitted, second_approver, identifier_used, order_expired, bad_order (naming the invalid field),
                 unknown_party, unknown_account, unknown_asset, unknown_order, order_ended, out_of_reach (naming bucket
