@@ -49,7 +49,7 @@ _FOREIGN: Final = frozenset(
 )
 """The codes of dials that found no valid peer of this network."""
 
-BlockContext = tuple[str, int]
+Address = tuple[str, int]
 """The host and port to dial."""
 
 
@@ -81,7 +81,7 @@ class Discovery:
     """Chooses the peers that one node dials. ``bans``: ban misbehaving peers; off where all members are known."""
 
     def __init__(
-        self, book: AddressBook, *, seeds: Iterable[BlockContext] = (), degree: int, port: int = 0, bans: bool = True
+        self, book: AddressBook, *, seeds: Iterable[Address] = (), degree: int, port: int = 0, bans: bool = True
     ) -> None:
         """``port`` is this node's listening port, which it sends with address requests; 0 keeps it private."""
         self.book = book
@@ -89,10 +89,10 @@ class Discovery:
         self._degree = degree
         self._quota = -(-2 * degree // 3)
         self._bans = bans
-        self._seeds: dict[BlockContext, tuple[int, int]] = dict.fromkeys(seeds, (0, 0))
+        self._seeds: dict[Address, tuple[int, int]] = dict.fromkeys(seeds, (0, 0))
         """For each seed: when it may be dialled again, and its backoff after the next failure."""
         self._sessions: dict[bytes, Known] = {}
-        self._calls: dict[BlockContext, _Call] = {}
+        self._calls: dict[Address, _Call] = {}
         """The dials in progress."""
         self._anchors = list(book.anchors)
         self._banned: dict[Endpoint, int] = {}
@@ -106,7 +106,7 @@ class Discovery:
 
     # --- what happens -----------------------------------------------------------------------------------------------
 
-    def opened(self, key: bytes, remote: BlockContext, called: BlockContext | None, now_ms: int) -> str:
+    def opened(self, key: bytes, remote: Address, called: Address | None, now_ms: int) -> str:
         """Register a session with a node. Return "" to keep it, or else the code with which to end it."""
         other_end = Endpoint.of(*remote)
         endpoint = None if called is None else other_end
@@ -126,7 +126,7 @@ class Discovery:
         if self._sessions.pop(key, None) is not None:
             self._look_soon(now_ms)
 
-    def failed(self, called: BlockContext, code: str, key: bytes, now_ms: int) -> None:
+    def failed(self, called: Address, code: str, key: bytes, now_ms: int) -> None:
         """A call led to no session."""
         self._calls.pop(called, None)
         self.changes += 1
@@ -283,7 +283,7 @@ class Discovery:
     def _is_stranger(self, entry: Entry) -> bool:
         return entry.key not in self._sessions and all(it.endpoint != entry.endpoint for it in self._sessions.values())
 
-    def _dial(self, place: BlockContext, call: _Call, dials: list[Dial]) -> None:
+    def _dial(self, place: Address, call: _Call, dials: list[Dial]) -> None:
         self._calls[place] = call
         dials.append(Dial(*place))
 
