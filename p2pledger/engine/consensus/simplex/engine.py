@@ -281,6 +281,8 @@ class Simplex(Engine):
         if self._withholds:
             successor.withhold_votes()
         successor._node_has_work = self._node_has_work
+        seats = (validators.signer_of(self._validators.members[signer].key) for signer in self._pace.silent)
+        successor._pace.silent = {seat for seat in seats if seat is not None}
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
         successor._waiting = self._early.take()
         return successor
@@ -430,7 +432,7 @@ class Simplex(Engine):
     # --- inputs -----------------------------------------------------------------------------------------------------
 
     def _on_vote(self, sender: bytes, vote: Vote) -> None:
-        self._hear(sender)
+        self._hear(sender, vote.signer)
         if not 0 <= vote.signer < len(self._validators):
             self._out.append(Offence(sender, "unknown_signer"))
             return
@@ -454,7 +456,7 @@ class Simplex(Engine):
         self._count(vote.view, vote.kind, vote.block)
 
     def _on_proposal(self, sender: bytes, proposal: Proposal) -> None:
-        self._hear(sender)
+        self._hear(sender, proposal.vote.signer)
         vote, header = proposal.vote, proposal.block.header
         if header.epoch != self._epoch:
             self.counters["other_epoch"] += 1
@@ -625,6 +627,7 @@ class Simplex(Engine):
     def _on_timer(self) -> None:
         self._timer_at_ms = None
         self._share()
+        self._pace.end_roll_call(self._now_ms)
         deadline_ms = self._view_deadline_ms()
         if deadline_ms is not None and self._now_ms >= deadline_ms:
             self._nullify()
@@ -685,7 +688,7 @@ class Simplex(Engine):
             if known is None:
                 held.tally.learn(certificate)
             if view >= self._view and kind is VoteKind.NULLIFY:
-                self._out.append(Broadcast(certificate))
+                self._pass_on(certificate)
             if kind is VoteKind.NOTARISE:
                 self._share_later(certificate, is_collected=is_collected)
                 self._unlinked[view] = certificate
@@ -693,7 +696,8 @@ class Simplex(Engine):
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
             elif view == self._view:
                 leader = self._validators.leader(view)
-                self._pace.nullified(leader, own=leader == self._signer)
+                peers = (signer for signer in range(len(self._validators)) if signer != self._seat)
+                self._pace.nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
         if view >= self._view:
             self._enter(view + 1)
         # No timer for what this one has made needless: what is not among the newest never is again, for the view and
@@ -718,7 +722,14 @@ class Simplex(Engine):
         """[D] Pass on the certificates that are due and still the newest."""
         due = [certificate for at_ms, certificate in self._unshared if at_ms <= self._now_ms]
         self._unshared = [entry for entry in self._unshared if entry[0] > self._now_ms]
-        self._out.extend(Broadcast(certificate) for certificate in due if certificate in self.newest_certificates())
+        for certificate in due:
+            if certificate in self.newest_certificates():
+                self._pass_on(certificate)
+
+    def _pass_on(self, certificate: Certificate) -> None:
+        """[D] A validator whose votes are suspended stays quiet, or the others would wait in each of its views."""
+        if self._signer == self._seat:
+            self._out.append(Broadcast(certificate))
 
     def _enter(self, view: int) -> None:
         self._view = view
@@ -969,11 +980,14 @@ class Simplex(Engine):
         if not only_votes:
             self._out.extend(Broadcast(certificate) for certificate in self.newest_certificates())
 
-    def _hear(self, sender: bytes) -> None:
-        """[D] Mark a validator as alive on any message, so that its views get the normal timeout again."""
+    def _hear(self, sender: bytes, author: int | None = None) -> None:
+        """[D] Mark a validator as alive on any message, so that its views get the normal timeout again.
+
+        A relayed vote counts for its ``author``. That is not verified, since a lie costs only a timeout.
+        """
         signer = self._validators.signer_of(sender)
-        if signer is not None:
-            self._pace.silent.discard(signer)
+        if (alive := author if signer is None else signer) is not None:
+            self._pace.heard(alive)
 
     # --- clocks -----------------------------------------------------------------------------------------------------
 

@@ -4,10 +4,15 @@ normal                  base                                  the paper's 3 Delt
 nullified in a row      doubled for each view, up to the cap  back to base with the next finalisation
 slow overlapping views  five times their length               four times the base at most
 nothing to wait for     a tenth, at least 50 ms               the leader is dead, or its proposal invalid
+
+A leader counts as dead from its nullified view until it is heard again. Every live validator broadcasts a
+nullification, so that is also a roll call: whoever is not heard within the base timeout counts as dead too. Otherwise
+each of several dead leaders in a row would take twice as long as the one before.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 __all__ = ["Pace"]
@@ -24,7 +29,9 @@ class Pace:
         "_cap_ms",
         "_last_view_ms",
         "_nullified_streak",
+        "_roll_call_ends_ms",
         "_stretched_ms",
+        "_unheard",
         "interval_ms",
         "share_ms",
         "silent",
@@ -42,6 +49,8 @@ class Pace:
         self.share_ms = max(1, base_ms // 20)
         """The delay before forwarding a certificate that the other validators have probably built themselves."""
         self.silent: set[int] = set()
+        self._unheard: set[int] = set()
+        self._roll_call_ends_ms = 0
 
     @property
     def quick_timeout_ms(self) -> int:
@@ -75,13 +84,24 @@ class Pace:
         self._nullified_streak = 0
         self.timeout_ms = self._doubled_ms()
 
-    def nullified(self, leader: int, *, own: bool) -> None:
-        """[D] A nullified view makes the next ones longer, unless it was cut short because its leader is dead."""
+    def nullified(self, leader: int, *, own: bool, peers: Iterable[int] = (), now_ms: int = 0) -> None:
+        """[D] Lengthen the next views and begin a roll call of ``peers``, unless a dead leader cut this view short."""
         if leader not in self.silent:
             self._nullified_streak += 1
             self.timeout_ms = self._doubled_ms()
+            self._unheard, self._roll_call_ends_ms = set(peers), now_ms + self._base_ms
         if not own:
             self.silent.add(leader)
+
+    def heard(self, signer: int) -> None:
+        self.silent.discard(signer)
+        self._unheard.discard(signer)
+
+    def end_roll_call(self, now_ms: int) -> None:
+        """[D] Count the validators that have not answered as dead, if their time is over."""
+        if now_ms >= self._roll_call_ends_ms:
+            self.silent |= self._unheard
+            self._unheard.clear()
 
     def _doubled_ms(self) -> int:
         return min(max(self._base_ms << min(self._nullified_streak, 32), self._stretched_ms), self._cap_ms)

@@ -1,0 +1,59 @@
+"""Validators that hang cost the others two timeouts in all, however many they are."""
+
+from itertools import pairwise
+
+import pytest
+
+from p2pledger.primitives.chain.parameters import Parameters
+from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
+from tests.engine.network.test_epochs import epochs
+
+TIMEOUT_MS = Parameters().view_timeout_ms
+
+
+def coming_leaders(network, count):
+    node, keys = network.peers[0].node, [key.public_key for key in NODE_KEYS]
+    return [keys.index(node.validators.members[node.validators.leader(node.view + at)].key) for at in range(count)]
+
+
+def latency_ms(network, number):
+    network.heard.clear()
+    network.submit(number, network.transfer())
+    for waited_ms in range(10, 60_000, 10):
+        network.run(10)
+        if network.settled():
+            return waited_ms
+    pytest.fail("the transfer did not settle")
+
+
+@pytest.mark.parametrize("wire_version", [1, 3])
+def test_a_row_of_hung_leaders_is_skipped_after_two_timeouts(wire_version):
+    network = SmallNetwork(genesis_of(13), wire_versions=dict.fromkeys(range(13), wire_version))
+    network.found()
+    *hung, alive = coming_leaders(network, 5)
+    network.down.update(hung)
+    assert latency_ms(network, alive) < 4 * TIMEOUT_MS  # Doubling for each of them would take 15.
+
+
+def test_a_hung_leader_is_remembered_in_the_next_epoch():
+    network = SmallNetwork(genesis_of(4, Parameters(epoch_blocks=6)))
+    network.found()
+    network.down.add(3)
+    slow = [latency_ms(network, 0) > TIMEOUT_MS // 2 for _ in range(12)]
+    assert epochs(network)[0] >= 2
+    assert sum(slow) == 1
+
+
+def test_a_leader_that_is_heard_only_through_relays_gets_its_time_again():
+    ring = frozenset(map(frozenset, pairwise([*range(7), 0])))
+    network = SmallNetwork(genesis_of(7), degree=2, edges=ring)
+    network.run(2_000)
+    network.found()
+    leader, alive = coming_leaders(network, 2)
+    network.crash(leader)
+    latency_ms(network, alive)
+    network.restart(leader)
+    network.run(3_000)
+    for _ in range(7):
+        latency_ms(network, alive)
+    assert [peer.node.simplex._pace.silent for peer in network.peers] == [set()] * 7
