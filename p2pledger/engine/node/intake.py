@@ -105,6 +105,8 @@ class Intake:
         self.dropped = 0
         """Batches that were not kept because their maker's lane was full."""
         self._sequence = 0
+        self._admitted_epoch = 0
+        """The last epoch in which this node took transactions. A batch names it if the node has since lost its seat."""
         self._slot = -1
         """The family's ``batch_slot`` when the last own batch was made."""
         self._unsigned: deque[tuple[list[bytes], tuple[Segment, ...]]] = deque()
@@ -188,6 +190,7 @@ class Intake:
             # Nobody would take this node's batches: what it promised would never be.
             self._out.put(Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0))
             return False
+        self._admitted_epoch = self._family.validators.epoch
         if self._fast_lane.takes(client, transactions, self._out.now_ms) and self._skip_queue(
             client, request, transactions
         ):
@@ -231,6 +234,7 @@ class Intake:
 
     def hand_in(self, own: Candidate) -> None:
         """A transaction of the node itself, already checked."""
+        self._admitted_epoch = self._family.validators.epoch
         if self._fast_lane.takes(_NOBODY, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
             self._make_batch([own.data], (Segment(_NOBODY, 0, 1),))
         else:
@@ -348,6 +352,8 @@ class Intake:
         self._sequence += 1
         self._slot = self._family.batch_slot
         epoch = self._family.validators.epoch
+        if epoch != self._admitted_epoch and not self.may_make(self._own_key, epoch):
+            epoch = self._admitted_epoch
         try:
             columns = make_batch(
                 transactions, self._network_id, self._parameters, self._home.keypair, epoch, self._sequence

@@ -21,6 +21,7 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from tests.engine.network.small_network import ACCOUNTS, CASH, CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
+from tests.engine.network.test_epochs import ChangingNetwork, epochs
 
 PARAMETERS = Parameters(max_batch_bytes=65_536, max_transaction_bytes=2_048, lane_bytes=1_048_576)
 PATIENCE_MS = PARAMETERS.view_timeout_ms // 2
@@ -287,6 +288,40 @@ def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
     network.run(PATIENCE_MS)
     assert len(set(network.heights())) == 1
     assert not traffic(overheard, WantBatches | WantPieces)
+
+
+def test_a_maker_that_restarts_with_pieces_under_way_loses_no_batch():
+    network = network_of()
+    drop_pieces(network, lambda sender, receiver: sender in (2, 5))
+    submit(network)
+    network.run(50)
+    network.crash(MAKER)
+    network.restart(MAKER)
+    network.run(5_000)
+    assert {peer.node.transactions_final for peer in network.peers[1:]} == {2 + BURST}
+    assert not network.ended
+    assert network.is_quiet
+
+
+class GrowingNetwork(ChangingNetwork):
+    size = 10
+
+
+def test_pieces_travel_while_makers_and_relays_change_seats():
+    parameters = replace(PARAMETERS, epoch_blocks=4)
+    network = GrowingNetwork(genesis_of(8, parameters), wire_versions=dict.fromkeys(range(10), 3), delay_ms=4)
+    network.run(100)
+    network.found()
+    network.seat(*range(2, 10))
+    overheard = network.overhear()
+    last = epochs(network)[0] + 3
+    while min(epochs(network)) < last:
+        submit(network, 250, next(at for at in (9, 1) if network.peers[at].node.takes_submissions))
+        network.run(45)
+    network.run(5_000)
+    assert {sender for sender, _, _ in traffic(overheard, BatchHead)} == {1, 9}
+    assert list(network.settled().values()) == [bytes(4)] * len(network.admitted())
+    assert (len(network.roots()), network.ended) == (1, [])
 
 
 # --- blame and bounds -------------------------------------------------------------------------------------------------

@@ -13,6 +13,8 @@ from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server import signer_watch
 from p2pledger.engine.signers.external import ExternalSigner
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import decode_own
 from p2pledger.primitives.errors import SignerFailed
@@ -21,6 +23,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 from tests.engine.consensus.test_simplex import FIRST, KEYPAIRS, TIMEOUT_MS, Desk
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
+from tests.engine.network.test_epochs import EPOCH_BLOCKS, ChangingNetwork, epochs
 from tests.sizes import sized
 
 
@@ -101,6 +104,39 @@ def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
                 votes[view, kind].add(block)
         assert {len(blocks) for blocks in votes.values()} == {1}
         assert not [view for view, kind in votes if kind == VoteKind.NULLIFY and (view, VoteKind.FINALISE) in votes]
+
+
+@pytest.mark.parametrize("wire_version", [1, 3])
+def test_a_validator_without_its_signer_delays_the_others_only_once(wire_version: int) -> None:
+    network = FlakyNetwork(wire_versions=dict.fromkeys(range(4), wire_version))
+    network.found()
+    network.key(3).fails_in = 0
+    for patience_ms in [3_000] * 4 + [400] * 8:
+        network.heard.clear()
+        network.submit(0, network.transfer())
+        network.run(patience_ms)
+        assert len(network.settled()) == 1
+    assert len(set(network.heights())) == 1
+
+
+class FlakyChangingNetwork(FlakyNetwork, ChangingNetwork):
+    pass
+
+
+def test_a_node_that_lost_its_seat_while_its_signer_was_away_offends_nobody() -> None:
+    network = FlakyChangingNetwork(genesis_of(4, Parameters(epoch_blocks=EPOCH_BLOCKS)))
+    network.found()
+    network.seat(0, 1, 2, 4)
+    while epochs(network)[3] < 1:
+        network.run(1)
+    network.key(3).fails_in = 0
+    network.submit(3, transfer := network.transfer())
+    network.run(10_000)
+    assert epochs(network) == [2] * 5
+    network.bring_back(3)
+    network.run(3_000)
+    assert network.ended == []
+    assert network.settled()[SignedTransaction.decode(transfer).id] == bytes(4)
 
 
 def test_a_lost_nullify_vote_rules_out_a_finalise_vote() -> None:
