@@ -103,8 +103,10 @@ async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> 
     try:
         loop = asyncio.get_running_loop()
     except RuntimeError:
-        hint = "Trio programs use p2pledger.connect and p2pledger.Cluster"
-        raise InvalidInput("asyncio does not run here", hint=hint, code="wrong_loop") from None
+        hint = "Under Trio, use p2pledger.connect and p2pledger.Cluster"
+        raise InvalidInput(
+            "p2pledger.aio must be used inside a running asyncio event loop", hint=hint, code="wrong_loop"
+        ) from None
     return await asyncio.wrap_future(sync.started(portal, call), loop=loop)
 
 

@@ -240,7 +240,7 @@ else:
     if any(not hasattr(_chosen.Branch, name) for name in vars(_reference.Branch) if not name.startswith("_")) or any(
         not hasattr(_chosen, name) for name in set(__all__) & set(_reference.__all__) - {"verify_zip215"}
     ):
-        raise ImportError("the compiled core is older than its sources: `make environment` builds it anew")
+        raise ImportError("the compiled core is older than its sources: rebuild it with `make environment`")
 
     Branch = _chosen.Branch
     Columns = _chosen.Columns

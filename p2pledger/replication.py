@@ -94,5 +94,5 @@ def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, Bridge]:
     from p2pledger import aio
 
     if not isinstance(ledger, aio.Ledger):
-        raise InvalidInput("a replica needs a ledger of p2pledger.connect or aio.connect", code="usage")
+        raise InvalidInput("a replica needs a ledger returned by p2pledger.connect or aio.connect", code="usage")
     return ledger.inner, ledger.run_trio

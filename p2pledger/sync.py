@@ -148,7 +148,7 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
             return await call()
         except BaseException:
             if trio.current_effective_deadline() == -inf:  # A caller who has cancelled does not look at the error.
-                hint = "A transaction that it has sent may still become final: look before sending it again"
+                hint = "A transaction that was already sent may still become final: check before sending it again"
                 what = "this ledger or cluster was closed during the call"
                 raise InvalidInput(what, hint=hint, code="closed") from None
             raise
@@ -156,7 +156,7 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
     try:
         return portal.start_task_soon(until_closed)
     except RuntimeError as error:
-        what, hint = "this ledger or cluster cannot be called", "Trio programs use p2pledger.connect"
+        what, hint = "this blocking ledger or cluster cannot be called", "Under Trio, use p2pledger.connect"
         if "not running" in str(error):
             what, hint = "this ledger or cluster is closed", "Use it inside of its with block, or before close"
         raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None

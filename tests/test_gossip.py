@@ -358,7 +358,7 @@ async def test_a_node_stops_calling_itself_under_another_address(caplog):
     with silent_address() as address:
         alias = address.replace("127.0.0.1", "localhost")
     async with gossip.listen(address, peers=[alias]):
-        await until(lambda: "is not called again" in caplog.text)
+        await until(lambda: "will not be dialled again" in caplog.text)
     assert caplog.text.count(alias) == 1
 
 

@@ -488,9 +488,13 @@ AFTER_REFUSAL: Final = {
     "insufficient_free": "'p2pledger account positions' shows the free units, and the encumbrances of the rest",
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
     "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
-    "stake_needed": "First stake a tenth as much on a running node ('p2pledger network stake add'), and wait",
+    "stake_needed": (
+        "First stake at least a tenth of this amount on a running node ('p2pledger network stake add'), and wait"
+    ),
     "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
-    "on_hold": "'p2pledger instruction show' shows who holds it; 'p2pledger instruction hold --on off' releases it",
+    "on_hold": (
+        "'p2pledger instruction show' shows who put it on hold; 'p2pledger instruction hold --on off' releases it"
+    ),
     "unknown_instruction": "'p2pledger instruction list' shows them all",
     "irrevocable": "Enter an opposite trade to reverse it; only two regulators can stop it",
     "bad_part": "'p2pledger instruction show' gives the open quantity; both sides need 'instruction allow-partial'",
@@ -507,7 +511,7 @@ AFTER_REFUSAL: Final = {
     "second_approver": "Name two parties of role regulator, who both sign",
     "identifier_used": "It was entered before, so do not send it again. A new record needs another --salt",
     "before_window": "Check with 'p2pledger instruction show' whether it has settled; if not, agree a later trade date",
-    "bad_isin": "Check it for a typing error. 'p2pledger captable isin' makes one up for a private company",
+    "bad_isin": "Check it for a typing error. 'p2pledger captable isin' generates one for a private company",
     "no_share_class": "The issuer makes a security a share class with 'p2pledger captable class'",
     "not_exercisable": "'p2pledger captable grants' shows the exercisable options",
     "above_authorised": "'p2pledger captable show' shows what is left; 'captable class' and 'pool' raise the limits",

@@ -115,7 +115,7 @@ class Addition:
             raise InvalidInput(f"a cluster has at most {MAX_VALIDATORS} nodes", code="bad_validators")
         engine = nodes.consortium.genesis.engine
         if engine != "simplex" and not self.is_observer:
-            why, hint = "only simplex changes its validators by vote", "Add an observer instead"
+            why, hint = "only the simplex engine changes its validators by vote", "Add an observer instead"
             raise InvalidInput(f"no validator can be added under {engine}", why=why, hint=hint, code="wrong_engine")
         if nodes.faults.groups:
             hint = "First: p2pledger cluster fault heal"

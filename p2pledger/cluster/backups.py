@@ -68,7 +68,9 @@ def back_up(institution: Institution, path: Path) -> int:
     directory, folder = institution.directory, institution.folder
     network_id, height = load_genesis(directory).network_id, 0
     if path.exists():
-        raise InvalidInput(f"{path} exists", hint="A backup is never overwritten: choose another file", code="exists")
+        raise InvalidInput(
+            f"{path} exists already", hint="A backup is never overwritten: choose another file", code="exists"
+        )
     if not path.parent.is_dir():
         raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
     with ExitStack() as stack:
@@ -112,7 +114,10 @@ def _require_anchor(scratch: Path, network_id: bytes) -> None:
     if anchor := anchor_of(scratch):
         snapshot, _ = Snapshots(scratch / SNAPSHOTS_FOLDER, network_id=network_id).newest(at_most_height=anchor)
         if snapshot is None or snapshot.height != anchor:
-            why, hint = "the blocks below it are pruned", "Try again when the node has pruned behind a newer one"
+            why, hint = (
+                "the blocks below it are pruned",
+                "Try again after the node has taken a newer snapshot and pruned up to it",
+            )
             raise DamagedStore(f"the snapshot of height {anchor} is missing or damaged", why=why, hint=hint)
 
 
@@ -146,7 +151,7 @@ def restore(
         try:
             _unpack(path, directory)
         except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
-            what, hint = "this is no backup, or it is damaged", "Take another one"
+            what, hint = "this file is not a backup, or is damaged", "Use another backup"
             raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
         institution = Institution.load(directory)
         institution.network()
@@ -174,7 +179,7 @@ def _unpack(path: Path, directory: Path) -> None:
             raise InvalidInput(what, where=str(directory), code="file_system")
         for entry in entries:
             if not _KEPT.fullmatch(entry.filename):
-                raise ValueError(f"{entry.filename!r} belongs into no backup")
+                raise ValueError(f"the backup contains the unexpected file {entry.filename!r}")
             target = directory / entry.filename
             for parent in reversed(Path(entry.filename).parents):
                 (directory / parent).mkdir(mode=0o700, exist_ok=True)
@@ -253,6 +258,6 @@ def _require_unused(institution: Institution, key: Keypair) -> None:
     known = {card.node_key, card.member_key, *(one.key.hex() for one in institution.contacts())}
     known |= {seat.key.hex() for seat in load_genesis(institution.directory).validator_set.members}
     if public_key in known or any(institution.folder.glob(f"retired-{public_key[:8]}-*")):
-        why, hint = "with a new vote log it could contradict its own votes", "Make a new key in the signer"
-        raise InvalidInput("this key is or was in use", why=why, hint=hint, code="key_in_use")
+        why, hint = "with a new vote log, the key could contradict its earlier votes", "Make a new key in the signer"
+        raise InvalidInput("this node key is in use, or was used before", why=why, hint=hint, code="key_in_use")
     key.unlock()

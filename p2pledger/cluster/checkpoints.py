@@ -60,7 +60,7 @@ class Worlds:
         nodes, directory = self._nodes, self._nodes.directory
         with trio.CancelScope(shield=True):
             async with nodes.changing:
-                self._refuse_absent("a snapshot cannot hold all validators")
+                self._refuse_absent("a snapshot cannot include all validators")
                 if name:
                     refuse_name(directory, name)
                 else:
@@ -153,7 +153,7 @@ class Worlds:
         for node in self._nodes:
             if (node.is_paused and node.is_running) or (node in nodes and not node.is_ready):
                 raise InvalidInput(
-                    f"{node.name} is {node.describe().state}: all nodes have to stand at one height",
+                    f"{node.name} is {node.describe().state}: all nodes must run and reach the same height",
                     hint=f"First: p2pledger cluster restart {node.name}",
                     code="node_down",
                 )
@@ -168,9 +168,9 @@ class Worlds:
                     return min(standings, key=lambda standing: standing.height)
                 await self._nodes.start([node.name for node in nodes])  # A transaction came in between.
         raise P2PLedgerError(
-            f"the nodes did not come to rest within {_REST_S:g} s",
-            why="transactions keep coming, or the network is cut",
-            hint="Stop whoever trades, heal the network, and try again",
+            f"the nodes did not become idle within {_REST_S:g} s",
+            why="transactions keep arriving, or the network is partitioned",
+            hint="Stop sending transactions, heal the network, and try again",
             code="timeout",
         )
 

@@ -136,8 +136,10 @@ async def run_in_asyncio(
     try:
         asyncio.get_running_loop()
     except RuntimeError:
-        hint = "Trio programs use p2pledger.run_node"
-        raise InvalidInput("asyncio does not run here", hint=hint, code="wrong_loop") from None
+        hint = "Under Trio, use p2pledger.run_node"
+        raise InvalidInput(
+            "p2pledger.aio must be used inside a running asyncio event loop", hint=hint, code="wrong_loop"
+        ) from None
 
     async def cancel_on_failure(block: asyncio.Timeout) -> None:
         await _wait_in_asyncio(node.ended)

@@ -34,7 +34,7 @@ class Faults:
         named = [name for group in groups for name in group]
         for name in named:
             if named.count(name) > 1:
-                raise InvalidInput(f"{name} cannot be in two parts of the network", code="usage")
+                raise InvalidInput(f"{name} cannot be on two sides of a partition", code="usage")
         if len(groups) == 1:
             groups = (groups[0], [name for name in nodes if name not in named])
         self.groups = tuple(tuple(group) for group in groups if group)
@@ -128,4 +128,4 @@ class Faults:
 def _within(value: float, least: float, most: float, what: str, unit: str) -> None:
     # A comparison with a number that is none is false: so NaN is refused as well.
     if not least <= value <= most:
-        raise InvalidInput(f"{what} is {least:g} to {most:g} {unit}, not {value:g}", code="usage")
+        raise InvalidInput(f"{what} must be {least:g} to {most:g} {unit}, not {value:g}", code="usage")

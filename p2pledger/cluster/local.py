@@ -288,7 +288,7 @@ class Cluster:
         assert failure is not None, "only a node that has ended cuts the opening short"
         if self._given_directory is not None:
             begin = f"p2pledger cluster down --purge --directory {self.directory}"
-            failure.hint = f"The ledger was not opened. When the cause is gone, begin anew after: {begin}"
+            failure.hint = f"The cluster's initial set-up failed. Fix the cause, and start again after running: {begin}"
         raise failure
 
     @trio.lowlevel.enable_ki_protection
@@ -458,7 +458,9 @@ class Cluster:
         if (by_ms := duration_ms(by)) is None:
             raise InvalidInput(f"{by!r:.80} is not a duration", hint="Give a timedelta, or '1d12h'", code="bad_time")
         if by_ms < 0:
-            raise InvalidInput("time cannot go back", hint="Go back to a snapshot", code="bad_time")
+            raise InvalidInput(
+                "the cluster's time cannot be moved back", hint="Restore a snapshot instead", code="bad_time"
+            )
         self._nodes.advance(by_ms)
 
     async def fast_forward(self, when: str | timedelta | date, *, timeout_s: float = 60.0) -> int:
@@ -481,7 +483,7 @@ class Cluster:
                     await wait_for_ledger(client, time_ms)
             return time_ms
         what = f"the clocks are at {time_text(time_ms)}, but the ledger did not catch up within {timeout_s:g} s"
-        raise TimedOut(what, hint="It continues. To wait again, advance by 0s")
+        raise TimedOut(what, hint="The ledger is still catching up. To wait again, advance by 0s")
 
     async def snapshot(self, name: str = "") -> Snapshot:
         """Save all stores, clocks and active faults for ``restore``.

@@ -287,7 +287,7 @@ class Nodes:
         if len(failures) == 1:
             return next(iter(failures.values()))
         return NodeFailed(
-            f"{', '.join(sorted(failures))} failed: fewer than a quorum are left",
+            f"{', '.join(sorted(failures))} failed, which leaves fewer validators than a quorum",
             where=str(self.directory),
             why=" | ".join(str(failures[name]) for name in sorted(failures)),
         )

@@ -70,7 +70,9 @@ async def fetch_holding_proof(
         data = HoldingProof(finality.encode(), account, asset, answer.proofs).encode()
         check_holding(data, genesis.hash)
         return data
-    raise P2PLedgerError(f"no state from height {least_height} on was certified in time", code="not_ready")
+    raise P2PLedgerError(
+        f"no state at height {least_height} or later was certified before the timeout", code="not_ready"
+    )
 
 
 async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Turn, ...]:
@@ -79,8 +81,8 @@ async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Turn,
         await fetch_turns(client, ValidatorChain(genesis), epoch, turns.append)
     except RequestFailed as error:
         raise InvalidInput(
-            f"the validators of epoch {epoch} have to be shown",
-            why="the node's program is too old for that" if error.code == "unknown_query" else error.what,
+            f"the proof needs the validator set of epoch {epoch}",
+            why="the node's release is too old to prove it" if error.code == "unknown_query" else error.what,
             hint="Name a certificate of this epoch: p2pledger proof certificate writes one from a node's store",
             code="no_turns",
         ) from None

@@ -100,16 +100,22 @@ def changed(
     for text in weights:
         match = re.fullmatch(r"(.+)=(\d{1,9})", text)
         if match is None or match[1] not in by_name or not int(match[2]):
-            raise InvalidInput(f"{text!r} is no weight", hint="For example CCDC=2; remove who has none", code="usage")
+            raise InvalidInput(
+                f"{text!r} is not a validator's name with a weight above 0",
+                hint="For example CCDC=2. To give a validator no weight, remove it",
+                code="usage",
+            )
         by_name[match[1]] = replace(by_name[match[1]], weight=int(match[2]))
     for text in add:
         match = re.fullmatch(r"(.+)=([0-9a-fA-F]{64})(?::(\d{1,9}))?", text)
         if match is None or match[1] in by_name:
             raise InvalidInput(
-                f"{text!r} is no new validator", hint="NAME=KEY with 64 hexadecimal digits, and :WEIGHT", code="usage"
+                f"{text!r} does not describe a new validator",
+                hint="Write NAME=KEY or NAME=KEY:WEIGHT, where KEY has 64 hexadecimal digits",
+                code="usage",
             )
         by_name[match[1]] = Validator(bytes.fromhex(match[2]), int(match[3] or 1), match[1])
     ordered = tuple(sorted(by_name.values(), key=lambda seat: seat.key))
     if not ordered or len({seat.key for seat in ordered}) != len(ordered):
-        raise InvalidInput("validators must be there, each with a key of its own", code="usage")
+        raise InvalidInput("there must be at least one validator, and each must have its own key", code="usage")
     return ordered

@@ -80,7 +80,7 @@ class Report:
             fields.binary("signature", 64),
         )
         if not report.blocks or not report.name.isprintable() or any(block.seal for block in report.blocks):
-            raise PeerFault("a report has no base, a sealed block or a name that cannot be shown", code="malformed")
+            raise PeerFault("a restart report has no blocks, a sealed block, or an unprintable name", code="malformed")
         if not verify(report.key, report.signature, report.message):
             raise PeerFault(f"the report of {report.name} is not signed by its node key", code="bad_signature")
         return report
@@ -168,8 +168,8 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
         if whole and (position := (whole[-1].header.epoch, whole[-1].header.view)) > reach:
             reach, path = position, whole
     if not is_base_final:
-        hint = "Propose on another survivor"
-        raise PeerFault(f"no report proves block {base.height} final", hint=hint, code="no_certificate")
+        hint = "Propose the restart from another surviving node"
+        raise PeerFault(f"no restart report proves that block {base.height} is final", hint=hint, code="no_certificate")
     epochs = Epochs(genesis)
     path = [block for block in path if block.header.epoch == epochs.after(block.height - 1)]  # No closing blocks.
     last = path[-1].header if path else base

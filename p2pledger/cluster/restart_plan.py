@@ -110,10 +110,10 @@ class Plan:
         _require_reports_of(genesis, record.reports)
         choice = choose(genesis, record.base.header, record.reports, record.sets)
         if choice.path != restart.blocks[:-1] or restart.blocks[0].header.parent != record.base.id:
-            raise PeerFault("the reports lead to another block than the file names", code="bad_restart")
+            raise PeerFault("the restart file names a different block than its reports determine", code="bad_restart")
         seats = {(seat.key, seat.name) for seat in restart.validators.members}
         if {(contact.key, contact.name) for contact in record.contacts} != seats:
-            raise PeerFault("the addresses are not those of the new validators", code="bad_restart")
+            raise PeerFault("the addresses in the restart file do not match the new validators", code="bad_restart")
         return choice
 
     def require_approved(self, genesis: Genesis) -> None:
@@ -164,7 +164,7 @@ class Plan:
             ("validators", sets == record.sets),
         ):
             if not agrees:
-                raise PeerFault(f"the file and this node disagree about the {what}", code="bad_restart")
+                raise PeerFault(f"the restart file and this node disagree about the {what}", code="bad_restart")
         require_seatable(outcome.version, restart.validators)
         return True
 
@@ -180,7 +180,7 @@ def propose(
     """Make the plan on a stopped node, from its newest final block and its base. Raises InvalidInput or PeerFault."""
     assert final.outcome is not None
     if genesis.restart_above(final.block.height) is not None:
-        hint = "Propose on a node that has run since then"
+        hint = "Propose the restart from a node that has run since then"
         raise InvalidInput("this node has not reached the last restart", hint=hint, code="node_behind")
     _require_reports_of(genesis, reports)
     epochs = Epochs(genesis)
@@ -190,8 +190,8 @@ def propose(
     last = path[-1] if path else base
     outcome = _outcome_of(genesis, archive, final, last, reports)
     if outcome is None:
-        hint = "Propose on another survivor"
-        raise InvalidInput("no report proves the newest final block of this node", hint=hint, code="no_certificate")
+        hint = "Propose the restart from another surviving node"
+        raise InvalidInput("no restart report proves this node's newest final block", hint=hint, code="no_certificate")
     contacts = tuple(contact for _, contact in seats)
     seated = epochs.validators(outcome.version, epochs.after(last.height))
     record = Record(base, tuple(reports), sets, members_of(outcome.version, genesis, seated), contacts)
@@ -227,7 +227,7 @@ def _outcome_of(
         if None in batches.values():
             return None
         if (block.header.parent_state_root, block.header.parent_receipts_root) != outcome.roots:
-            raise PeerFault(f"block {block.height} does not follow from this node's state", code="foreign_state_root")
+            raise PeerFault(f"block {block.height} cannot be executed on this node's state", code="foreign_state_root")
         columns = [scanned(genesis, digest, data) for digest, data in batches.items()]
         outcome = execute_block(outcome.version, columns, header=block.header, spec=Chainspec.of(genesis))
     return outcome

@@ -46,7 +46,7 @@ def restartable_genesis(directory: Path) -> Genesis:
     """Return the genesis of a directory or file. Raises InvalidInput ``wrong_engine``."""
     genesis = load_genesis(directory)
     if genesis.engine != "simplex":
-        why = "its final blocks rest on no votes from which the last one could be told"
+        why = "its blocks have no finality votes from which to determine the last final block"
         raise InvalidInput(f"a network under {genesis.engine} cannot be restarted", why=why, code="wrong_engine")
     return genesis
 
@@ -143,10 +143,10 @@ def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequen
     genesis = restartable_genesis(institution.directory)
     own = next((report for report in reports if report.key.hex() == institution.card.node_key), None)
     if own is None:
-        hint = "Propose on the survivor with the greatest final height, and name its report too"
+        hint = "Propose the restart from the surviving node with the greatest final height, and include its report"
         raise InvalidInput(f"the report of {institution.card.name} is missing", hint=hint, code="usage")
     if len({report.key for report in reports}) < len(reports):
-        raise InvalidInput("two reports are of the same node", code="usage")
+        raise InvalidInput("two restart reports come from the same node", code="usage")
     for card in cards:
         if not card.is_validator:
             raise InvalidInput(f"{card.name} is a {card.kind}, not a validator", code="usage")
@@ -168,9 +168,9 @@ def genesis_before(plan: Plan, genesis: Genesis) -> Genesis:
         return replace(genesis, restarts=genesis.restarts[: genesis.hashes.index(plan.new_hash) - 1])
     is_ours = plan.genesis_hash[:8] == genesis.network_id
     raise InvalidInput(
-        "this restart does not follow the genesis here" if is_ours else "this restart is of another network",
-        why=f"it follows {plan.genesis_hash.hex()}, and the genesis here is {genesis.hash.hex()}",
-        hint="Accept restarts in their order, and only one of two rivals" if is_ours else "",
+        "this restart is not based on the local genesis" if is_ours else "this restart belongs to another network",
+        why=f"it is based on {plan.genesis_hash.hex()}, and the local genesis is {genesis.hash.hex()}",
+        hint="Accept restarts in order, and only one of two competing restarts" if is_ours else "",
         code="wrong_genesis",
     )
 
@@ -182,7 +182,7 @@ def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: In
     """
     genesis = restartable_genesis(directory)
     if genesis_before(plan, genesis) is not genesis:
-        raise InvalidInput("this restart is accepted here already", code="wrong_genesis")
+        raise InvalidInput("this restart has already been accepted here", code="wrong_genesis")
     _require_hash(plan, known_hash)
     plan.check(genesis)
     is_checked = False
@@ -192,8 +192,8 @@ def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: In
     if not is_checked and known_hash is None:
         raise InvalidInput(
             "no node here has the state against which to check this restart",
-            hint="Ask a survivor that you trust for the new genesis hash, not by the way the file came, and pass it as "
-            "--genesis-hash",
+            hint="Get the new genesis hash from a surviving member that you trust, over a different channel than the "
+            "file, and pass it as --genesis-hash",
             code="usage",
         )
     return is_checked
@@ -214,7 +214,8 @@ def _require_hash(plan: Plan, known_hash: bytes | None) -> None:
     if known_hash not in (None, plan.new_hash):
         raise InvalidInput(
             f"this restart has the genesis hash {plan.new_hash.hex()}, not the one that you gave",
-            hint="Do not copy it from here. Ask a survivor for the new hash, and check that you have the right file",
+            hint="Do not copy the hash from this message. Ask a surviving member for it, and check that you have the "
+            "right file",
             code="wrong_genesis",
         )
 
@@ -224,7 +225,7 @@ def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *,
     known = {key for policy in plan.record.members.values() for key, _ in policy.keys}
     for keypair in keypairs:
         if keypair.public_key not in known:
-            raise InvalidInput(f"the key {keypair.public_key.hex()} signs for no member", code="no_key")
+            raise InvalidInput(f"the key {keypair.public_key.hex()} is not a signing key of any member", code="no_key")
     marker = directory / _SIGNED_FILE
     before = marker.read_bytes() if marker.exists() else b""
     if before[:32] == plan.genesis_hash and before[32:] != plan.new_hash and not is_second:
@@ -264,7 +265,7 @@ def _accepting(
     plan.require_approved(genesis)
     if not (check(plan, directory, known_hash, institution) or genesis.vouches_for(plan.restart) or on_trust):
         raise InvalidInput(
-            "too few founders have signed this restart with their first keys, and no node here knows the members",
+            "too few founders have signed this restart with their original keys, and no node here knows the members",
             why="whoever made the file may have invented its list of members",
             hint="Nothing was done. If several members confirm the genesis hash, pass --accept-risk",
             code="risk_not_accepted",

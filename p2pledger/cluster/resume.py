@@ -43,7 +43,7 @@ def refuse_conflict(
     genesis = there.genesis
 
     def conflict(what: str, *, why: str = "") -> BadConfiguration:
-        hint = "Leave the option away, or choose a new directory"
+        hint = "Leave the option out, or choose a new directory"
         return BadConfiguration(what, where=str(directory), why=why, hint=hint, code="conflicting_options")
 
     if validators is not None:
@@ -53,7 +53,7 @@ def refuse_conflict(
     known = {member.name for member in genesis.members}
     if missing := [plan.name for plan in members if plan.name not in known]:
         raise conflict(
-            f"the cluster has no member {missing[0]}", why="members stand in the genesis, which never changes"
+            f"the cluster has no member {missing[0]}", why="members are listed in the genesis, which never changes"
         )
     roles = {member.name: set(member.roles) for member in genesis.members}
     kept = {(register.code, register.depository) for register in genesis.registers}
@@ -73,7 +73,7 @@ def refuse_conflict(
         raise conflict(f"the cluster was not made from seed {seed}")
     if start_ms is not None and start_ms != genesis.time_ms:
         why = "to move its clocks forward: p2pledger cluster advance"
-        raise conflict(f"the cluster was not founded with the start {time_text(start_ms)}", why=why)
+        raise conflict(f"the cluster was not founded with the start time {time_text(start_ms)}", why=why)
     overrides = overrides or {}
     genesis.parameters.overridden(overrides)
     for name, value in overrides.items():

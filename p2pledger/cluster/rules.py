@@ -70,7 +70,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
     """Refuse a rules file unless it names a later version and a future epoch, and a quorum has approved it."""
     if proposal.version <= standing.in_force or proposal.epoch <= standing.epoch:
         raise P2PLedgerError(
-            f"version {proposal.version} from epoch {proposal.epoch} on cannot come any more",
+            f"rules version {proposal.version} can no longer be activated from epoch {proposal.epoch}",
             why=f"version {standing.in_force} is in force, and epoch {standing.epoch} has begun",
             hint="Make a new proposal: p2pledger network rules propose",
             code="bad_activation",
@@ -83,7 +83,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
     weight = validators.weight_of(signer for signer in known if signer is not None)
     if weight < validators.quorum:
         raise P2PLedgerError(
-            f"the valid approvals weigh {weight} of the {validators.quorum} that a quorum needs",
+            f"the valid approvals have a total weight of {weight}, but a quorum needs {validators.quorum}",
             hint="Let more validators sign: p2pledger network rules approve",
             code="too_few_approvals",
         )
@@ -96,6 +96,8 @@ def lay_out(proposal: RulesProposal, directory: Path) -> list[str]:
         try:
             proposal.save(folder / RULES_FILE)
         except InvalidInput as error:
-            raise BadConfiguration("the proposal cannot be laid out", where=str(folder), why=error.why) from None
+            raise BadConfiguration(
+                "the proposal cannot be saved in the node's directory", where=str(folder), why=error.why
+            ) from None
         names.append(folder.name)
     return names

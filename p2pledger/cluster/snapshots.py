@@ -191,7 +191,7 @@ def _about(directory: Path, name: str) -> tuple[Snapshot, World]:
         return snapshot, World(snapshot.height, str(values["block"]), int(values["ahead_ms"]), faults)
     except (OSError, KeyError, TypeError, ValueError) as error:
         raise BadConfiguration(
-            "this is no snapshot", where=str(path), why=str(error), hint="Delete its folder"
+            "this folder is not a snapshot", where=str(path), why=str(error), hint="Delete its folder"
         ) from None
 
 
@@ -215,7 +215,7 @@ def nodes_to_restore(directory: Path, name: str, genesis: Genesis) -> tuple[str,
     Raises InvalidInput ``external_validator``, or BadConfiguration if the key of an added node is gone.
     """
     folder = folder_of(directory, name)
-    refuse_stored_external(folder, genesis, f"the snapshot {name!r} does not hold all its validators")
+    refuse_stored_external(folder, genesis, f"the snapshot {name!r} does not include all of its validators")
     for node, added in added_nodes(folder).items():
         if load_keypair(place := _place(directory, node)).public_key != added.key:
             raise BadConfiguration(f"{node} had another node key in the snapshot {name!r}", where=str(place))
@@ -281,7 +281,7 @@ def _or_as_before(directory: Path, nodes: Sequence[str], name: str) -> Iterator[
         yield
     except OSError as error:
         _forget_prepared(directory, nodes)
-        raise _refused(f"the snapshot {name!r} cannot be put back", directory, error) from None
+        raise _refused(f"the snapshot {name!r} cannot be restored", directory, error) from None
 
 
 def finish(directory: Path, nodes: Sequence[str]) -> None:
@@ -326,7 +326,7 @@ def _forget_prepared(directory: Path, nodes: Sequence[str]) -> None:
 
 
 def _refused(what: str, where: Path, error: OSError) -> P2PLedgerError:
-    why, hint = error.strerror or str(error), "Make room on the disk; the cluster goes on as it was"
+    why, hint = error.strerror or str(error), "Make room on the disk; the cluster is unchanged"
     return P2PLedgerError(what, where=str(where), why=why, hint=hint, code="disk")
 
 

@@ -74,7 +74,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
     except CannotConnect as error:
         last = last_sentence(institution.folder / "node.log")
         raise CannotConnect(
-            f"node {name} does not listen",
+            f"node {name} is not accepting connections",
             where=error.where,
             why=f"its log ends with {last}" if last else "it has never run",
             hint=STOP_HINT if stop_in_force(institution.folder) else "Unless it is still starting: p2pledger node run",
@@ -82,7 +82,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
         ) from None
     except P2PLedgerError as error:
         if error.code == "handshake_timeout":
-            error.what, error.why = f"node {name} runs, and does not answer", error.what
+            error.what, error.why = f"node {name} is running, but does not answer", error.what
             error.hint = "Check whether its process is paused or overloaded, and restart it if it hangs"
         raise
     return health, sorted(lines, key=lambda line: line.name)

@@ -113,7 +113,7 @@ class NodeInThread(Node):
     def pause(self) -> None:
         """Raise InvalidInput: only a whole process can be paused."""
         raise InvalidInput(
-            f"{self.name} cannot be paused: it runs in the process of the program",
+            f"{self.name} cannot be paused: it runs as a thread in this process",
             hint="Cut it off from the others, or start the cluster with processes=True",
             code="no_process",
         )

@@ -50,7 +50,7 @@ def start_ms(when: str | date) -> int:
     """Return the time at which a new ledger is to start. InvalidInput ``bad_time``."""
     time_ms = moment_ms(when, or_duration=False)
     if not day_of_text(_MIN_DATE) * DAY_MS <= time_ms <= day_of_text(_MAX_DATE) * DAY_MS:
-        raise InvalidInput(f"a ledger starts between {_MIN_DATE} and {_MAX_DATE}", code="bad_time")
+        raise InvalidInput(f"a ledger's start must be between {_MIN_DATE} and {_MAX_DATE}", code="bad_time")
     return time_ms
 
 

@@ -79,11 +79,13 @@ class Voters:
             if line.status is ProposalStatus.OPEN:
                 missing = ", ".join(voter.name for voter in told.voters if voter.ranking is None)
                 hint = f"Repeat this after their votes: p2pledger network proposal vote {line.number} yes --by NAME"
-                why = f"the cluster cannot vote for {missing}"
+                why = f"the cluster cannot vote on behalf of {missing}"
                 raise P2PLedgerError(f"{what} needs more votes", why=why, hint=hint, code="proposal_pending")
             if line.status is not ProposalStatus.ACCEPTED:
                 raise P2PLedgerError(f"{what} is {line.status}", why=line.why, code="proposal_failed")
             if line.unlocked_ms > await self._ledger.clock_ms() + _MAX_TIME_LOCK_MS:
                 hint = f"Repeat this after: p2pledger cluster advance {time_text(line.unlocked_ms)}"
-                raise P2PLedgerError(f"{what} waits for its time lock", hint=hint, code="proposal_pending")
+                raise P2PLedgerError(
+                    f"{what} is waiting for its time lock to expire", hint=hint, code="proposal_pending"
+                )
             await trio.sleep(_POLL_S)

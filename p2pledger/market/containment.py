@@ -138,7 +138,7 @@ def require_default_interpreter() -> None:
     """Raise NodeStopped if an option of Python changes which errors the rules raise."""
     if sys.flags.optimize or sys.get_int_max_str_digits() != sys.int_info.default_max_str_digits:
         raise NodeStopped(
-            "this Python would not execute blocks as other nodes do",
+            "this Python interpreter would execute blocks differently from other nodes",
             hint="Run it without -O, PYTHONOPTIMIZE and PYTHONINTMAXSTRDIGITS",
             code="interpreter_options",
         )

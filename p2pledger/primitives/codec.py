@@ -43,7 +43,7 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
     that is not canonical. ``what`` names the object in the error.
     """
     if len(data) > limit_bytes:
-        raise PeerFault(f"{what} of {len(data)} bytes exceeds {limit_bytes}", code="too_large")
+        raise PeerFault(f"{what} of {len(data)} bytes exceeds the limit of {limit_bytes}", code="too_large")
     try:
         return core.decode_value(data)
     except ValueError as error:
@@ -91,7 +91,7 @@ class Fields:
                 raise PeerFault(f"{what} does not start with its version", code="malformed")
             if values[0] != version:
                 raise PeerFault(
-                    f"{what} has version {values[0]}; this program supports {version}", code="unknown_version"
+                    f"{what} has version {values[0]}; this release supports {version}", code="unknown_version"
                 )
         if len(values) != count:
             raise PeerFault(f"{what} has {len(values)} fields instead of {count}", code="malformed")

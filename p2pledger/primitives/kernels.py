@@ -88,7 +88,7 @@ class MerkleTree:
     def proof(self, index: int) -> MerkleProof:
         """Return the inclusion proof of a leaf, counted from 0. Raises IndexError if there is no such leaf."""
         if not 0 <= index < len(self):
-            raise IndexError(f"there is no leaf {index} among {len(self)}")
+            raise IndexError(f"there is no leaf {index} in a Merkle tree of {len(self)} leaves")
         path, at = [], index
         for level in self._levels:
             start = 32 * (at ^ 1)

@@ -43,7 +43,11 @@ class AssetKind(IntEnum):
 def register_code(text: str) -> bytes:
     """4 bytes of a register's short code, such as ``CSDC``. InvalidInput for anything else."""
     if not _REGISTER.fullmatch(text):
-        raise InvalidInput(f"{text!r} is not a register code", why="one to four of A-Z and 0-9", code="bad_asset_name")
+        raise InvalidInput(
+            f"{text!r} is not a register code",
+            why="a code has one to four characters from A-Z and 0-9",
+            code="bad_asset_name",
+        )
     return text.encode().ljust(4, b"\0")
 
 

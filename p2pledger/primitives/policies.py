@@ -45,7 +45,9 @@ class Policy:
             keys.append((entry.binary("key", 32), entry.integer("weight", most=_MAX_WEIGHT)))
         names = [key for key, _ in keys]
         if not keys or names != sorted(set(names)) or not all(weight for _, weight in keys):
-            raise PeerFault("the keys of a policy must be ascending, unique and have a weight", code="malformed")
+            raise PeerFault(
+                "the keys of a policy must be sorted and unique, and each must have a weight above 0", code="malformed"
+            )
         if not 1 <= threshold <= sum(weight for _, weight in keys) or version < 1:
             raise PeerFault("the threshold or version of a policy is out of range", code="malformed")
         return cls(threshold, tuple(keys), version)

@@ -53,8 +53,8 @@ class Reason(IntEnum):
     CANNOT_PAY_FEE = 20, "The fee payer has too little native money for the fee."
     INSUFFICIENT_NATIVE = 21, "The account has too little native money."
     UNKNOWN_STAKE = 22, "The account has no such stake."
-    STAKE_EXISTS = 23, "A stake with this identifier exists, or recently had another amount."
-    BAD_EVIDENCE = 24, "The two signed statements do not prove equivocation."
+    STAKE_EXISTS = 23, "A stake with this identifier exists, or recently existed with a different amount."
+    BAD_EVIDENCE = 24, "The two signed messages do not prove equivocation (conflicting votes or blocks by one key)."
     ALREADY_REPORTED = 25, "This key has already been reported for this epoch."
     BAD_EPOCH = 26, "Validators can be set only for the epoch after the next, and only once."
     TOO_FEW_APPROVALS = 27, "The valid approvals are not a quorum of the current validators."
@@ -66,7 +66,10 @@ class Reason(IntEnum):
     UNKNOWN_PARTY = 35, "The party does not exist, or the account belongs to no party."
     BAD_PARTY = 36, "The party's LEI, country, roles or name are not valid."
     BAD_CUSTODY = 37, "The account's tier, kind, custodian and upper account are inconsistent."
-    ALREADY_REGISTERED = 38, "Another party has already registered this, or the account already has an owner."
+    ALREADY_REGISTERED = (
+        38,
+        "The identifier is already registered by another party, or the account already has an owner.",
+    )
     INSUFFICIENT_ALLOCATION = 39, "The share in the omnibus account is smaller than the amount."
     BAD_PERMISSION = 40, "Permissions cannot cover this operation or scope, or there are too many permissions."
     UNKNOWN_RECORD = 41, "There is no such permission, claim or description."
@@ -97,7 +100,7 @@ class Reason(IntEnum):
     WRONG_MONEY = 66, "The asset is the wrong kind of money, or has the wrong currency, precision or bank."
     STALE_ATTESTATION = 67, "There is no sufficiently recent attestation of the bank's deposits."
     ABOVE_ATTESTATION = 68, "The bank's money in circulation would exceed its attested deposits."
-    WRONG_TIME = 69, "The time or date is not allowed: it is too early, too late, or already dealt with."
+    WRONG_TIME = 69, "The time or date is too early, too late, or has already been processed."
     QUARANTINED = 70, "This bank's money is under quarantine, and cannot be used for new business."
     UNAPPROVED_MONEY = 71, "Payments in this currency must use authorised money."
     UNKNOWN_PAYMENT = 72, "The account has no such payment."
@@ -105,17 +108,23 @@ class Reason(IntEnum):
     SHORT_RESERVES = 74, "The reserves of the payer's bank do not cover this payment and those queued before it."
     NO_LINK = 75, "There is no active link for this instrument between these registers."
     ABOVE_LINK_LIMIT = 76, "The units in the other register would exceed the link's limit."
-    IS_MIRROR = 77, "The asset is a mirror: it carries no title, and its units cannot leave their register."
+    IS_MIRROR = (
+        77,
+        "The asset only mirrors an external register: it carries no title, and its units cannot leave their register.",
+    )
     NOT_A_MIRROR = 78, "The asset is not a mirror of an external register."
     ORDER_STOPS = 80, "A regulatory order blocks these units."
     SECOND_APPROVER = 81, "A regulatory order needs the approval of two regulators of different parties."
-    BAD_ORDER = 82, "The order's scope, quantity or terms are not valid for its power."
+    BAD_ORDER = 82, "The regulatory order's scope, quantity or terms are not valid for the power that it uses."
     UNKNOWN_ORDER = 83, "The regulatory order does not exist."
     ORDER_ENDED = 84, "The regulatory order has already ended."
     ORDER_EXPIRED = 85, "The order's expiry time has already passed."
     BAD_APPEAL = 86, "The order does not concern this party, has already been appealed, or its appeal period has ended."
-    ORDER_SHORT = 87, "Fewer units are available than the order takes, and it does not extend to later receipts."
-    OUT_OF_REACH = 88, "The order would take units from a bucket that its power does not cover."
+    ORDER_SHORT = (
+        87,
+        "Fewer units are available than the regulatory order takes, and the order does not cover units received later.",
+    )
+    OUT_OF_REACH = 88, "The regulatory order would take units from a part of the holding that its power does not cover."
     ORDER_TOO_WIDE = 89, "The order covers too many accounts or holdings."
     UNKNOWN_ESCROW = 90, "The escrow does not exist."
     BAD_ESCROW = 91, "The escrow has no conditions, or they cannot be met."
@@ -133,10 +142,13 @@ class Reason(IntEnum):
     BAD_SIGNATURE = 103, "A signature is not valid."
     BUSY = 104, "The node is at capacity; retry after the time that it states."
     ALREADY_PENDING = 105, "The same transaction is already pending at this node."
-    NOT_READY = 106, "The node is read-only, has no seat, or has not reached a restart."
+    NOT_READY = (
+        106,
+        "The node accepts no transactions: it is read-only, is not a validator, or has not caught up with a restart.",
+    )
     NOT_IN_FORCE = 107, "The transaction has an operation of a rules version that is not in force yet."
     BAD_NETTING = 200, "The netting terms are inconsistent, or the market or the membership does not allow this."
-    CAP_WITHOUT_COVER = 201, "The member's cover would be worth less than its cap."
+    CAP_WITHOUT_COVER = 201, "The member's collateral (cover) would be worth less than its net debit cap."
     CYCLE_CLOSED = 202, "The netting cycle has closed, or is closing."
     UNKNOWN_REPO = 210, "The repo or master agreement does not exist."
     BAD_REPO = 211, "The terms or the state of the repo do not allow this."
@@ -149,14 +161,17 @@ class Reason(IntEnum):
     UNKNOWN_DRAFT = 232, "There is no such draft, or it does not concern this account."
     BAD_DRAFT = 233, "The draft's operations or deadline are not valid, or there are too many drafts."
     DRAFT_ENDED = 234, "The draft was executed or declined, or its deadline has passed."
-    LAST_SIGNATURE = 235, "All other accounts have signed the draft: the last one must execute it instead."
+    LAST_SIGNATURE = (
+        235,
+        "All other accounts have signed the draft: the last account must execute it instead of signing.",
+    )
     BAD_RECOVERY = 236, "The recovery policy is not valid, or does not allow this."
     NO_RECOVERY = 237, "The account has no pending recovery with this number."
     BAD_PROPOSAL = 240, "The proposal, one of its changes, or the vote's ranking is not valid."
     LOCKS_OUT = 241, "The change could halt the chain, lock everybody out, or leave the network without a regulator."
     UNKNOWN_PROPOSAL = 242, "This network has no such proposal."
     PROPOSAL_CLOSED = 243, "The proposal is decided, or its deadline has passed."
-    NOT_A_VOTER = 244, "The account has no validator's seat, or had none when the proposal was made."
+    NOT_A_VOTER = 244, "The account does not hold a validator seat, or held none when the proposal was made."
     VOTED_TWICE = 245, "The member has already voted on this proposal."
     BEYOND_POWERS = 246, "Only the designated operator may issue a decree, within its powers and its term."
     EXPELLED = 247, "The member is expelled, and can neither vote nor start new business."
@@ -166,11 +181,14 @@ class Reason(IntEnum):
         250,
         "A rule failed unexpectedly, and no operation was executed. The nodes have logged it.",
     )
-    UNKNOWN_TASK = 251, "No such task is parked."
+    UNKNOWN_TASK = 251, "There is no such parked (suspended) scheduled task."
     UNKNOWN_OBLIGATION = 255, "The account has no such open obligation."
     BAD_OBLIGATION = 256, "The payment, set-off or write-off does not match the obligation."
-    RETIRED = 260, "The record is finished and has left the state. A node with an index still has it."
-    BEFORE_WINDOW = 261, "The date lies before the duplicate window, so the record could repeat a retired one."
+    RETIRED = 260, "The record is finished and was retired from the state. A node with an index still has it."
+    BEFORE_WINDOW = (
+        261,
+        "The date is older than the window for detecting duplicates, so the record could repeat a retired one.",
+    )
     UNKNOWN_BOOK = 330, "There is no such order book."
     BAD_BOOK = 331, "The terms of the order book are not valid, or cannot change."
     BOOK_CLOSED = 332, "The order book is closed or halted, or does not allow this in its present phase."
@@ -180,55 +198,67 @@ class Reason(IntEnum):
     UNKNOWN_TRADING_ORDER = 336, "There is no such trading order, or it ended before yesterday."
     TRADING_ORDER_ENDED = 337, "The trading order is filled, cancelled, expired or replaced."
     REGISTER_CLOSED = 338, "The asset's register is closed for a reorganisation. Check the new units, then send again."
-    BAD_ELECTION = 339, "The election does not fit the reorganisation."
+    BAD_ELECTION = 339, "The holder's election is not valid for this reorganisation."
     UNKNOWN_POSTING = 345, "The indication, request or quote does not exist, or has ended."
-    BAD_POSTING = 346, "The assets, side, price or quantity are not valid, or do not fit the answered posting."
+    BAD_POSTING = (
+        346,
+        "The assets, side, price or quantity are not valid, or do not match the indication or request being answered.",
+    )
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."
-    TOO_MANY_QUOTES = 348, "The indication or request has no room for another negotiation."
+    TOO_MANY_QUOTES = 348, "The indication or request has reached its limit of negotiations."
     TERMS_DIFFER = 360, "The terms of the offer or repo differ from those that the signer stated."
     UNKNOWN_OFFERING = 361, "There is no such offering or campaign."
     BAD_OFFERING = 362, "The terms of the offering or campaign are inconsistent."
     OFFERING_CLOSED = 363, "The offering has closed, or the campaign is not in a phase that allows this."
     BAD_SUBSCRIPTION = 364, "The subscription's quantity, price or rate does not fit the offering."
-    OFFERING_FULL = 365, "The offering has no room for this subscription."
+    OFFERING_FULL = 365, "The offering is full, and cannot accept this subscription."
     NOT_SUBSCRIBED = 366, "The account has no subscription or stake in this offering."
     SUBSCRIPTION_BINDING = 367, "The subscription can no longer be withdrawn."
     RELATED_PARTY = 368, "The issuer and its insiders can neither subscribe, vote nor witness."
     WRONG_SECRET = 369, "The secret does not have the hash that the offering states."
-    BAD_MILESTONE = 370, "The report or vote does not fit the campaign's present milestone."
+    BAD_MILESTONE = 370, "The report or vote is not valid for the campaign's current milestone."
     TRANSFER_RESTRICTED = 373, "The share is restricted: it changes hands only by a sale or a drag-along."
     NOT_RESTRICTED = 374, "The asset has no transfer restrictions."
-    BAD_RESTRICTION = 375, "The restrictions are inconsistent, replace another version, or cannot begin now."
+    BAD_RESTRICTION = (
+        375,
+        "The transfer restrictions are inconsistent, do not replace the current version, or cannot begin now.",
+    )
     CONSENT_MISSING = 376, "Too few of the investors' representatives have approved the change of the restrictions."
     LOCKED_UP = 377, "The lock-up of these shares has not ended."
     BELOW_FLOOR = 378, "Holders would be forced out below the floor price."
     UNKNOWN_SALE = 379, "There is no such sale or drag-along."
-    BAD_SALE = 380, "The sale, or this part in it, is not valid."
-    WRONG_SALE_PHASE = 381, "The sale is not in the phase for this decision."
-    NO_SUCH_RIGHT = 382, "The restrictions do not give this holder that right, or it has used it."
+    BAD_SALE = 380, "The sale, or this holder's participation in it, is not valid."
+    WRONG_SALE_PHASE = 381, "The sale's current phase does not allow this decision."
+    NO_SUCH_RIGHT = (
+        382,
+        "The transfer restrictions do not give the holder this right, or the holder has already used it.",
+    )
     NO_SHARE_CLASS = 385, "The asset is not a share class of this company."
     BAD_CAP_TABLE_TERMS = 386, "The terms of the share class, option pool or grant are not valid."
     ABOVE_AUTHORISED = 387, "The shares and options would exceed the authorised shares, or the option pool."
     UNKNOWN_GRANT = 388, "The grant does not exist in this class, or has no options left."
     BAD_VESTING = 389, "The vesting terms or the vesting event are not valid."
     NOT_EXERCISABLE = 390, "The grant does not have that many vested, unexpired options."
-    OPTIONS_VESTED = 391, "Vested options cannot be taken without their holder."
+    OPTIONS_VESTED = 391, "Vested options cannot be taken away without their holder's consent."
     BAD_HISTORY = 392, "The imported history does not add up, or does not fit the company's journal."
     UNKNOWN_VOTE = 393, "There is no such vote of holders."
     BAD_VOTE_TERMS = 394, "The classes, dates, thresholds or candidates of the vote are not valid."
     VOTE_NOT_OPEN = 395, "The vote has not opened yet, or has ended."
     NO_VOTES = 396, "The holder had no voting shares at the record date. The issuer's own shares do not vote."
     BAD_BALLOT = 397, "The ballot names an unknown choice, or spends more votes than the holder has."
-    BALLOT_STANDS = 398, "A proxy cannot replace the holder's ballot, and a custodian can replace neither."
+    BALLOT_STANDS = (
+        398,
+        "A proxy cannot replace the holder's ballot, and a custodian cannot replace the holder's or the proxy's.",
+    )
     UNKNOWN_PROGRAM = 410, "There is no such program."
-    BAD_PROGRAM = 411, "The operation does not fit the program, or the program's system call is malformed."
+    BAD_PROGRAM = 411, "The operation is not valid for this program, or the program's system call is malformed."
     PROGRAM_REVERTED = 412, "The program refused the call."
     OUT_OF_GAS = 413, "The program used up its gas limit."
     PROGRAM_FAULT = 414, "The program executed an invalid instruction."
     PROGRAM_LIMIT = 415, "A limit on the gas, code, storage or events of programs is exceeded."
     PROGRAM_FINISHED = 416, "The program has finished."
-    PROGRAM_ACCOUNT = 417, "The account is a program's, and only its code controls it."
-    ALLOWANCE_EXCEEDED = 418, "The program tried to take more than the call allows."
+    PROGRAM_ACCOUNT = 417, "The account belongs to a program, and only the program's code controls it."
+    ALLOWANCE_EXCEEDED = 418, "The program tried to take more units than the caller allowed."
 
     UNKNOWN_LEDGER = 425, "There is no link to this ledger."
     LINK_NOT_LIVE = 426, "The link to the other ledger is frozen or closed, or its trust period has passed."
@@ -238,34 +268,49 @@ class Reason(IntEnum):
     DEADLINE_PASSED = 430, "The deadline of the trade across ledgers has passed."
     FORGED_PROOF = 431, "The other ledger's header, certificate or row proof is not valid."
     STALE_PROOF = 432, "The other ledger's header is too old. Prove the same facts under a newer one."
-    REPLAYED_PROOF = 433, "Everything that the proof shows is known here already."
+    REPLAYED_PROOF = 433, "This ledger has already accepted everything that the proof shows."
     WRONG_LEDGER = 434, "The proof or the terms belong to another ledger."
-    UNKNOWN_EPOCH = 435, "The header is of an epoch whose validators have not been relayed yet."
+    UNKNOWN_EPOCH = 435, "The other ledger's header belongs to an epoch whose validators have not been relayed yet."
     UNKNOWN_TRADE = 436, "This ledger has no such earmark with the other ledger."
     CONFLICTING_PROOF = 437, "The proof contradicts a header or a vote that was accepted before. Report the fork."
-    NO_FORK = 438, "The evidence shows no two different final blocks of one height."
-    TOO_MANY_REFUSALS = 439, "The party's quota of refusals is used up. Add proof of the other ledger's earmark."
+    NO_FORK = 438, "The evidence does not show two different final blocks at the same height."
+    TOO_MANY_REFUSALS = (
+        439,
+        "The party has used up its quota for refusing cross-ledger trades. Add a proof of the other ledger's earmark.",
+    )
     NO_RSCOIN = 450, "This money has no open RSCoin period."
     BAD_PERIOD = 451, "The number, mintettes or entries of the RSCoin period are not valid."
     UNBACKED_NOTES = 452, "The sum of the notes differs from the money that is locked for them."
     UNPROVEN_NOTE = 453, "The current RSCoin period has no such note for redemption."
     NOTE_REDEEMED = 454, "The note has been redeemed already."
-    RSCOIN_ENDING = 455, "The central bank has given notice that its notes end, and issues no more."
-    NOTES_OUTSTANDING = 456, "Notes are left, and the notice of their end has not run out."
+    RSCOIN_ENDING = (
+        455,
+        "The central bank has given notice that it is withdrawing its RSCoin notes, and issues no more.",
+    )
+    NOTES_OUTSTANDING = (
+        456,
+        "RSCoin notes are still outstanding, and the notice period for their withdrawal has not ended.",
+    )
     UNKNOWN_POOL = 465, "The asset has no confidential pool."
     POOL_CLOSED = 466, "The confidential pool is closing or closed."
     BAD_POOL = 467, "The asset, the keys or the state of the confidential pool do not allow this."
     UNKNOWN_NOTE = 468, "The pool has no such note, or it is spent."
-    BAD_LEG = 469, "The leg spends no note, or misstates one."
-    STALE_POOL_KEY = 470, "The leg was not made for the pool's current keys."
+    BAD_LEG = 469, "The confidential leg spends no note, or describes a note incorrectly."
+    STALE_POOL_KEY = 470, "The confidential leg was made for keys other than the pool's current ones."
     INVALID_PROOF = 471, "A zero-knowledge proof is invalid."
     UNBALANCED_LEG = 472, "The notes and public units of the leg do not balance."
-    BAD_OPENING = 473, "The ticket, amount or blinder does not fit the note."
-    POOL_ACCOUNT = 474, "The account is a confidential pool's, and only the pool's rules use it."
-    ASSET_IS_POOLED = 475, "This needs to know every holder, and the asset has a confidential pool."
+    BAD_OPENING = 473, "The ticket, amount or blinding factor does not match the confidential note."
+    POOL_ACCOUNT = 474, "The account belongs to a confidential pool, and only the pool's rules can use it."
+    ASSET_IS_POOLED = (
+        475,
+        "The operation needs to know every holder, but the asset has a confidential pool that hides some.",
+    )
     UNKNOWN_INCOME = 476, "The pool has no undistributed income of this corporate action."
     LEG_EXPIRED = 477, "The leg has expired."
-    MARKET_STOPPED = 490, "Regulators have stopped the whole market. Send it again when the stop has ended."
+    MARKET_STOPPED = (
+        490,
+        "Regulators have stopped the whole market. Send the transaction again when the stop has ended.",
+    )
     STAKE_NEEDED = 491, "The chain could stall without this stake."
     UNKNOWN_CHANNEL = 500, "The channel does not exist, or the author is not one of its writers."
     BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."

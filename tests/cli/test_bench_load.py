@@ -227,7 +227,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
 @pytest.mark.parametrize(
     ("words", "what"),
     [
-        (("--workload", "mine.py:short"), "has 1 requests, and 2,000 are scheduled"),
+        (("--workload", "mine.py:short"), "has only 1 requests, but 2,000 are scheduled"),
         (("--workload", "mine.py:pairs"), "request 1 of mine.py:pairs is a tuple"),
         (("--workload", "mine.py:broken"), "mine.py, line 10"),
         (("--workload", "mine.py:misspelt"), "request 1 of mine.py:misspelt"),

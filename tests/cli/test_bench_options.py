@@ -53,7 +53,7 @@ def test_gossip_is_measured(p2pledger: Command, tmp_path: Path) -> None:
         (("coupon", "--actions", "split", "--restart"), "--restart needs --validators"),
         (("finality", "--rates", "often"), "not an arrival pattern"),
         (("finality", "--seconds", 2, "--warmup", 3), "warm-up"),
-        (("gossip", "--load", "1000"), "no load"),
+        (("gossip", "--load", "1000"), "not a valid load"),
         (("capacity", "--sizes", "big"), "numbers of bytes"),
         (("capacity", "--sizes", "100000"), "two ascending sizes"),
         (("rerun", "nowhere"), "no results"),

@@ -126,7 +126,7 @@ def test_an_order_that_needs_several_blocks_keeps_its_row_and_its_place(replay):
         ("new,2,buy,1,", "column quantity is empty"),
         ("new,2,buy,1,-1", "quantity is '-1'"),
         ("cancel,1,sell,,", "column side is 'sell'"),
-        ("uncross,,,,", "no call is under way"),
+        ("uncross,,,,", "no call auction is in progress"),
         ("call,,,5,", "column price is '5'"),
     ],
 )
@@ -143,10 +143,10 @@ def test_a_bad_cell_is_named_before_anything_runs(replay, row, why):
         ("--tick 0", "the tick and the lot must be above zero"),
         ("--price-limit 10%", "a price limit needs a reference price"),
         ("--auction nyse", "one of shanghai, xetra"),
-        ("--depth orders.csv", "the replay also uses this file"),
+        ("--depth orders.csv", "this file is already an input or output of the replay"),
         ("--depth out.csv --depth-after 9", "has no row 9"),
         ("--depth-after 1", "needs --depth"),
-        ("--indicative out.csv --indicative-after 4", "no call is under way after row 4"),
+        ("--indicative out.csv --indicative-after 4", "no call auction is in progress after row 4"),
     ],
 )
 def test_bad_options_are_refused(replay, tmp_path, monkeypatch, options, why):

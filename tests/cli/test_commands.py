@@ -105,7 +105,7 @@ def test_wrong_usage_has_its_own_exit_code(p2pledger: Command, arguments: tuple[
     [
         (("bogus", "--json"), "No such command 'bogus'."),
         (("holdings", "--json"), "Missing argument"),
-        (("block", "show", "minus", "--json"), "'minus' names no block"),
+        (("block", "show", "minus", "--json"), "'minus' does not identify a block"),
         (("tx", "transfer", "a", "b", SHARE, "-5", "--json"), "-5 is not an amount: amounts are positive"),
         (("tx", "trade", "a", "b", SHARE, "1", "CNY@ICBC", "-10.5", "--json"), "-10.5 is not an amount"),
         (("tx", "transfer", "a", "b", SHARE, "5", "--simulat", "--json"), "No such option: --simulat"),

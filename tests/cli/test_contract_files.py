@@ -42,7 +42,7 @@ def test_one_bad_contract_is_named_and_the_others_are_shown(p2pledger: Command, 
     done = p2pledger("contract", "flows", file, "--json")
     assert (done.code, list(done.values)) == (2, ["good", "last"])
     assert "bad" in done.talk
-    assert "notionalPrincipal: '1,5' is no number" in done.talk
+    assert "notionalPrincipal: '1,5' is not a number" in done.talk
 
 
 def test_the_only_contract_ends_the_command(p2pledger: Command, tmp_path: Path) -> None:
@@ -72,7 +72,7 @@ def test_a_file_without_contracts_is_refused_in_words(p2pledger: Command, tmp_pa
     [
         ({name: value for name, value in BOND.items() if name != "contractType"}, "contractType is missing"),
         ({"terms": BOND, "to": "soon"}, "'soon' is not a day"),
-        ({"terms": BOND, "dataObserved": {"SHIBOR": 5}}, "something in them has another form"),
+        ({"terms": BOND, "dataObserved": {"SHIBOR": 5}}, "one of their values has the wrong format"),
         ({"terms": BOND, "eventsObserved": [{"time": "2026-03-01"}]}, "'type' is missing"),
     ],
 )

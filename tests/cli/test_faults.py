@@ -59,7 +59,7 @@ def test_what_goes_wrong_by_command_is_seen_and_set_right(p2pledger: Command, tm
         for arguments, hint in (
             (("delay", "CCDC", "VENUEA", 3), "Did you mean VENUE-A?"),
             (("delay", "CCDC", "CCDC", 3), "itself"),
-            (("partition", "CCDC,CSDC", "CCDC"), "two parts"),
+            (("partition", "CCDC,CSDC", "CCDC"), "two sides of a partition"),
             (("pause", "VENUE-A"), "not running"),
             (("bandwidth", "CCDC", 10**9), "0 to"),
         ):

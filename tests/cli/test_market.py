@@ -188,7 +188,7 @@ def test_somebody_new_signs_with_his_own_key(p2pledger: Command, place: tuple[st
     other = p2pledger("market", "open", "--opener", "CSDC", "--policy", f"1 of {'ab' * 32}", "--json", *place).values
     stranger = p2pledger(*give, 1, "--source", other["object"], "--target", "broker-1", *place)
     assert stranger.code == 2
-    assert "its keys are not here" in stranger.talk
+    assert "its keys are not available here" in stranger.talk
     forced = p2pledger(*give, 1, "--source", other["object"], "--target", "broker-1", "--sign", "broker-1", *place)
     assert (forced.code, "unauthorised" in forced.data) == (1, True)
     assert "rule:  who signs transfer\n  next:  Omit --sign" in forced.talk

@@ -65,7 +65,9 @@ def test_an_issuer_raises_money_from_investors_with_their_own_keys(p2pledger: Co
         assert "99.667623" in run("broker-1", f"company offering show {auction}")
         early = run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}", 2)
         assert "was not sent" in early
-        assert "another secret" in run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'two'}", 2)
+        assert "does not match the offering's hash" in run(
+            "broker-8", f"company offering reveal broker-8 {lottery} {tmp_path / 'two'}", 2
+        )
         (tmp_path / "one").write_text((tmp_path / "one").read_text(), "utf-16", newline="\r\n")
         assert "waits for the witness" in run("broker-8", f"company offering reveal broker-8 {lottery} {tmp_path}/one")
         assert "waits for" not in run("CSDC", f"company offering reveal CSDC {lottery} {tmp_path / 'two'}")

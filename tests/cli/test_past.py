@@ -235,7 +235,7 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
 @pytest.mark.parametrize(
     ("at", "code", "what"),
     [
-        ("999999", 0, "height 999999 is not final yet; the newest one answers"),
+        ("999999", 0, "height 999999 is not final yet; showing the newest final height"),
         ("0", 0, "after the block of height 0"),
         ("1999-12-31", 0, "before the first block; that one answers"),
         ("soon", 2, "'soon' is not a height or a time"),

@@ -39,7 +39,7 @@ def test_two_programs_trade_and_reports_show_it(cluster: sync.Cluster, p2pledger
     with alone(cluster, "broker-1") as seller, alone(cluster, "broker-2") as buyer:
         before, draft = buyer.holdings("broker-2")[BOND], seller.draft("trade", **TRADE)
         posted = seller.post(draft, by="broker-1", deadline="8h")
-        with pytest.raises(InvalidInput, match="keys are not here"):
+        with pytest.raises(InvalidInput, match="keys are not available here"):
             seller.sign_posted(posted.id, by="broker-2")
         cluster.advance(timedelta(hours=7))
         [seen] = [each for each in buyer.drafts("broker-2") if each.id == posted.id]
@@ -115,7 +115,9 @@ def test_key_holders_read_the_posted_draft_offline(cluster: sync.Cluster, p2pled
     forged.posted = (replace(forged.posted[0], operations=forged.posted[0].operations[:1]),)
     forged.save(file)
     assert (BOND in forged.text(), "WARNING" in forged.text()) == (False, True)
-    assert "without showing" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).talk
+    assert (
+        "does not include that draft's content" in p2pledger("draft", "sign", file, "--key", key, "-d", tmp_path).talk
+    )
 
 
 def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> None:
@@ -133,7 +135,7 @@ def test_commands(cluster: sync.Cluster, p2pledger: Command, tmp_path: Path) -> 
     assert first in p2pledger("tasks", "broker-6", *place).data
     assert first in p2pledger("draft", "list", "broker-6", *place).data
     assert "99.50" in p2pledger("draft", "show", first, *place).data
-    assert "does not ask broker-7" in p2pledger("draft", "sign", first, "broker-7", *place).talk
+    assert "does not need a signature from broker-7" in p2pledger("draft", "sign", first, "broker-7", *place).talk
     assert "declined by broker-6" in p2pledger("draft", "decline", first, "broker-6", "--reason", "太贵", *place).data
     assert "太贵" in p2pledger("draft", "sign", first, "broker-6", *place).talk
     assert "there is no draft" in p2pledger("draft", "show", "0" * 64, *place).talk

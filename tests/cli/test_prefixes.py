@@ -28,7 +28,7 @@ def test_one_reference_shows_a_matched_pair(p2pledger: Command, place: Place) ->
     pair = {instruct(p2pledger, place, *each, "PAIR-1", "77.50", "2099-02-02") for each in sides}
     shown = p2pledger("instruction", "show", "PAIR-1", "--json", *place)
     assert {shown.values["line"]["id"], shown.values["pair"]} == pair
-    assert "PAIR-1 names 2 instructions; this is" in shown.talk
+    assert "PAIR-1 matches 2 instructions; this is" in shown.talk
 
 
 def test_a_posted_draft_is_signed_by_a_prefix(p2pledger: Command, place: Place, tmp_path) -> None:

@@ -166,7 +166,7 @@ def test_verify_finds_other_code_and_a_lying_abi(run, ledger, file):
     honest = template("blank")
     ledger.deploy_program("broker-1", honest, [CNY], name="honest").check()
     assert "verified" in run("program", "verify", "honest")
-    assert "deployed code is not" in run("program", "verify", "honest", file, code=1)
+    assert "deployed code differs" in run("program", "verify", "honest", file, code=1)
     lying = replace(honest, abi=honest.abi.replace(b'"unit":"money"', b'"unit":"price"'))
     [difference] = ledger.verify_program(ledger.deploy_program("broker-1", lying, [CNY]).made).differences
     assert "ABI" in difference

@@ -35,7 +35,7 @@ def test_a_file_from_windows_is_the_same_proposal_and_reads_back(encoding, tmp_p
         ("roles =", "role =", "change 1.*Did you mean roles"),
         ('"bank"', '"banker"', "change 1, roles 1"),
         ("8139", "", "change 2"),
-        ('do = "admit_member"', "", "do is missing"),
+        ('do = "admit_member"', "", "'do' is missing"),
         ("title", "titel", "Did you mean title"),
         ("title", "#", "title is missing"),
         ("[[change]]", "[change]", "not TOML"),

@@ -21,7 +21,7 @@ def test_a_network_is_closed_read_by_whom_it_concerns_and_opened_again(
     for key in keys:
         key.rename(key.with_suffix(".away"))
     without = p2pledger("readers", "close", *place)
-    assert (without.code, "no keeper's key is here" in without.talk) == (2, True), without.talk
+    assert (without.code, "no register keeper's key is available here" in without.talk) == (2, True), without.talk
     for key in keys:
         key.with_suffix(".away").rename(key)
     alone = p2pledger("readers", "close", "ICBC", *place)

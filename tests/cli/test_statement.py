@@ -142,7 +142,7 @@ def test_people_read_one_table_for_each_asset(p2pledger: Command, cluster: Clust
     ("arguments", "what"),
     [
         (("broker-1", "--from", "tomorrow"), "'tomorrow' is not a day"),
-        (("broker-1", "--from", "2026-03-02", "--to", "2026-03-01"), "2026-03-01 is before 2026-03-02"),
+        (("broker-1", "--from", "2026-03-02", "--to", "2026-03-01"), "2026-03-01 is before its start 2026-03-02"),
         (("broker-1", *DAYS, "--asset", "CNY@ICBD"), "Did you mean CNY@ICBC?"),
         (("brokr-1", *DAYS), "Did you mean broker-1?"),
     ],

@@ -61,7 +61,7 @@ async def test_added_nodes_are_full_members(tmp_path):
         async with p2pledger.connect(tmp_path, member="Watch", node="Watch") as remote:
             for watching in (remote, await cluster.ledger("Watch", "Watch")):
                 assert await watching.holdings("Watch") == {CASH: 3}
-                with pytest.raises(InvalidInput, match="the observer Watch takes no submissions"):
+                with pytest.raises(InvalidInput, match="the observer Watch does not accept transactions"):
                     await watching.transfer("Watch", "Alpha", CASH, 1)
         assert {entry.node for entry in await cluster.logs(events=["ready"])} == {"CCDC", "Alpha", "Watch"}
         height = await wait_at_rest(cluster)
@@ -129,7 +129,9 @@ async def test_an_addition_continues_after_a_time_lock():
     async with small() as cluster:
         await enact(cluster, SetVotingRule(Question.MEMBERS, Method.THRESHOLD, 66, 50, 600, 7_200, Default.REJECT))
         for _ in range(2):
-            with pytest.raises(P2PLedgerError, match=r"proposal 2 \(Admit Alpha\) waits for its time lock") as caught:
+            with pytest.raises(
+                P2PLedgerError, match=r"proposal 2 \(Admit Alpha\) is waiting for its time lock"
+            ) as caught:
                 await cluster.add("Alpha", observer=True)
             assert (caught.value.code, cluster.nodes) == ("proposal_pending", ("CCDC",))
         await cluster.fast_forward(caught.value.hint.split()[-1])

@@ -46,7 +46,7 @@ async def test_the_documented_outage_passes_while_the_nodes_are_down() -> None:
     recipe = page.split("To rehearse an outage")[1].split("```")[1].removeprefix("python")
     async with Cluster(2, seed=7, processes=False, opening=False) as cluster:
         for wrong in ("60", 60, "2030-01-01", timedelta(-1)):
-            with pytest.raises(InvalidInput, match=r"not a duration|cannot go back"):
+            with pytest.raises(InvalidInput, match=r"not a duration|cannot be moved back"):
                 cluster.advance(wrong)
         await eval(compile(recipe, "recipe", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), {"cluster": cluster})
         assert cluster.ahead_ms == 60 * 3_600_000

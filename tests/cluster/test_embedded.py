@@ -271,7 +271,7 @@ def test_what_cannot_run_is_refused_by_name(lone, pair, tmp_path):
 
 
 async def test_asyncio_s_entry_point_is_refused_in_trio(lone):
-    with pytest.raises(InvalidInput, match="asyncio does not run here"):
+    with pytest.raises(InvalidInput, match="inside a running asyncio event loop"):
         await aio.run_node(lone).__aenter__()
 
 

@@ -171,7 +171,7 @@ async def test_what_a_snapshot_has_undone_is_no_event(tmp_path: Path) -> None:
         events = [event async for event in ledger.events("broker-1", until="now")]
         assert events[-1].transaction == done.id
         assert undone.id not in {event.transaction for event in events}
-        with pytest.raises(RequestFailed, match="set back"):
+        with pytest.raises(RequestFailed, match="rolled back"):
             await anext(ledger.events("broker-1", after=stale.cursor))
 
 

@@ -31,7 +31,7 @@ def test_several_groups_are_cut_off_from_each_other_and_whoever_is_in_none_reach
 
 
 def test_nobody_stands_on_two_sides() -> None:
-    with pytest.raises(InvalidInput, match="CCDC cannot be in two parts"):
+    with pytest.raises(InvalidInput, match="CCDC cannot be on two sides"):
         Faults().cut([["CCDC"], ["CSDC", "CCDC"]], NODES)
 
 

@@ -243,7 +243,7 @@ async def test_one_damaged_node_does_not_keep_the_others_from_running(tmp_path: 
         assert [(node.state, node.votes) for node in cluster.ps()[2:]] == [("running", False), ("failed", None)]
         assert "chain.db" in cluster.ps()[3].failure
     (nodes / "CSDC" / "node.key").unlink()
-    with pytest.raises(NodeFailed, match="CSDC, VENUE-B failed: fewer than a quorum"):
+    with pytest.raises(NodeFailed, match="CSDC, VENUE-B failed, which leaves fewer validators than a quorum"):
         async with Cluster(directory=tmp_path):
             pass
 

@@ -51,7 +51,7 @@ async def test_all_nodes_run_here_and_outlive_a_lost_one(tmp_path: Path) -> None
 
 async def test_what_needs_a_process_is_refused_by_name() -> None:
     async with Cluster(1, seed=7, opening=False, processes=False) as cluster:
-        with pytest.raises(InvalidInput, match="CCDC cannot be paused: it runs in the process of the program"):
+        with pytest.raises(InvalidInput, match="CCDC cannot be paused: it runs as a thread in this process"):
             cluster.pause("CCDC")
         assert cluster.ps()[0].state == "running"
 

@@ -89,7 +89,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
                 trace = await past.view(ProgramTrace, "past_program_trace", program, line.height, line.number, 0)
                 assert (trace.statement.steps[-1].pc, trace.statement.next) == (line.run.pc, 0)
             [line] = (await runs(lost.id, b"", True, 1, b"")).lines
-            with pytest.raises(RequestFailed, match="its failed transaction had deployed"):
+            with pytest.raises(RequestFailed, match="deployed in the same failed transaction"):
                 await past.view(ProgramTrace, "past_program_trace", lost.id, line.height, line.number, 0)
             with pytest.raises(RequestFailed, match="has no run 9"):
                 await past.view(ProgramTrace, "past_program_trace", program, lines[1].height, 9, 0)

@@ -69,10 +69,10 @@ def test_changes_that_are_none(add: list[str], remove: list[str], weight: list[s
             lambda text: text.replace("      1,", '      "1",'),
             'the weight of node-0 is "1", which is not a whole number',
         ),
-        (lambda text: text.replace("      1,\n", ""), "its seats are not a list of lists with 3 parts each"),
+        (lambda text: text.replace("      1,\n", ""), "its seats must be a list of lists with 3 items each"),
         (
             lambda text: text.replace('"approvals": []', '"approvals": ["CCDC"]'),
-            "its approvals are not a list of lists",
+            "its approvals must be a list of lists",
         ),
     ],
 )

@@ -256,7 +256,7 @@ def test_signers_and_nodes_refuse_a_false_restart() -> None:
     network.stop(*range(6))
     genesis, reports = network.genesis, [network.report(0), network.report(1)]
     plan, without_block = network.plan(reports, (0, 1)), network.plan(reports[1:], (0, 1))
-    with pytest.raises(PeerFault, match="another block"):
+    with pytest.raises(PeerFault, match="different block"):
         replace(without_block, record=plan.record).check(genesis)
     with pytest.raises(PeerFault, match="changed after"):
         Plan.decode(replace(plan, record=replace(plan.record, members={})).encode())
@@ -269,7 +269,7 @@ def test_signers_and_nodes_refuse_a_false_restart() -> None:
 
     # A proposer cannot pass off a block of its own as the base, and a notarisation without a quorum adds no block.
     invented = Block(replace(block.header, view=99, batches_root=plan.restart.header.batches_root), ())
-    with pytest.raises(PeerFault, match="no report proves"):
+    with pytest.raises(PeerFault, match="no restart report proves"):
         replace(plan, record=replace(plan.record, base=invented)).check(genesis)
     certificates = tuple(
         replace(each, signatures=each.signatures[:2]) if each.block == block.id else each

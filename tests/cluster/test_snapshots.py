@@ -198,7 +198,7 @@ async def test_no_node_is_left_behind(tmp_path: Path) -> None:
     async with Cluster(seed=7, directory=tmp_path, processes=False) as cluster:
         opened = await cluster.snapshot("opening")
         await cluster.stop("CSDC")
-        with pytest.raises(InvalidInput, match="CSDC is stopped: all nodes have to stand at one height"):
+        with pytest.raises(InvalidInput, match="CSDC is stopped: all nodes must run and reach the same height"):
             await cluster.snapshot()
         assert [node.state for node in cluster.ps()] == ["running", "stopped", "running", "running"]
         (tmp_path / "nodes" / "CSDC" / "node.key").rename(tmp_path / "elsewhere")
@@ -228,7 +228,7 @@ async def test_a_full_disk_refuses_and_the_cluster_goes_on(tmp_path: Path) -> No
         assert snapshots_in(tmp_path) == ()
         opened = await cluster.snapshot("one")
         await sell(ledger, 100)
-        with no_room_for(10_000), pytest.raises(P2PLedgerError, match="cannot be put back") as caught:
+        with no_room_for(10_000), pytest.raises(P2PLedgerError, match="cannot be restored") as caught:
             await cluster.restore(opened)
         assert caught.value.code == "disk"
         assert await held(ledger) == 1_000_000 - 100

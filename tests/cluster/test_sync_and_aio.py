@@ -80,7 +80,7 @@ def test_a_program_with_asyncio_can_have_many_calls_and_give_some_up() -> None:
             # Any loop of asyncio may call it, and Trio, which cannot wait for asyncio, is told so.
             held = await asyncio.to_thread(lambda: asyncio.run(ledger.holdings("broker-1")))
             assert held == await ledger.holdings("broker-1")
-            with pytest.raises(InvalidInput, match="asyncio does not run here"):
+            with pytest.raises(InvalidInput, match="inside a running asyncio event loop"):
                 await asyncio.to_thread(trio.run, ledger.holdings, "broker-1")
             await cluster.stop(*cluster.nodes)
             with pytest.raises(TimeoutError):

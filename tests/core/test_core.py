@@ -54,7 +54,7 @@ import p2pledger.core
 """
     told = run(None, program)
     assert told.returncode == 1
-    assert "`make environment` builds it anew" in told.stderr
+    assert "rebuild it with `make environment`" in told.stderr
 
 
 def test_the_compiled_core_runs_where_it_is_built(compiled: ModuleType) -> None:

@@ -166,7 +166,9 @@ def test_a_fault_before_the_signatures_are_checked_leaves_no_trace(monkeypatch):
         patch.setattr(type(RULES[Issue]), "must_sign", raising(InvalidInput("bug")))
         assert world.block(signed)[0].reason is Reason.INTERNAL_FAULT
         for name in ("signers", "shortages"):
-            with pytest.raises(RuntimeError, match="faulty"):  # which fails the query, and not the node
+            with pytest.raises(
+                RuntimeError, match="rule failed unexpectedly"
+            ):  # which fails the query, and not the node
                 view(world.version, world.place, bytes(32), name, ((encode(ISSUE.values()),),))
     assert world.block(signed)[0].succeeded
 
@@ -213,7 +215,7 @@ def test_a_python_with_other_limits_executes_no_block():
     world, limit = founded(), sys.get_int_max_str_digits()
     sys.set_int_max_str_digits(0)
     try:
-        with pytest.raises(NodeStopped, match="as other nodes do"):
+        with pytest.raises(NodeStopped, match="differently from other nodes"):
             world.block()
     finally:
         sys.set_int_max_str_digits(limit)

@@ -293,7 +293,7 @@ def test_what_crosses_registers_is_counted_on_both_sides(world: World) -> None:
     move(books, place, movement(target=None, cause=Cause.DEPARTURE, amount=40))
     version = posted(world, books)
     assert [finding.what for finding in check_conservation(version)] == [
-        "what came into the registers is not what went out of them"
+        "the units transferred into registers differ from the units transferred out of registers"
     ]
     move(books := Books(version), place, movement(None, cause=Cause.ARRIVAL, amount=40, asset=BOND_ACROSS))
     with version.branch() as branch:

@@ -167,7 +167,7 @@ def test_who_has_the_key_of_an_account_of_an_investors_does_not_read_as_the_inve
     entry = RegisterAccount(kept, BOB, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "bob", "kept", "csdc")
     for name, *about in (("investor", BOB), ("look_through", pool, BOND)):
-        with pytest.raises(NoView, match="reads as the party") as caught:
+        with pytest.raises(NoView, match="give the party as the reader") as caught:
             seen(world, Investor, name, kept, *about, reader="kept")
         assert caught.value.code == "not_entitled"
 
@@ -188,7 +188,7 @@ def test_an_investor_is_seen_over_both_registers_as_far_as_the_reader_may(world:
     ):
         told = seen(world, Investor, "investor", account(reader), BOB, reader=reader)
         assert {line.asset: line.free for line in told.lines} == assets, reader
-    with pytest.raises(NoView, match="within the reader's scope"):
+    with pytest.raises(NoView, match="may see none of this investor's holdings"):
         seen(world, Investor, "investor", CAROL, BOB, reader="carol")
 
 

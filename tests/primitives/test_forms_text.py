@@ -160,13 +160,13 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
     (f.Text("name"), "\ud800", "a text of 1 to 64 bytes"),
     (f.SigningPolicy("policy"), f"2 of {KEY.hex()}", "not valid"),
     (f.SigningPolicy("policy"), "2 of alice", "a policy such as"),
-    (PAIR, "CNY@ICBC", "It has asset, amount"),
+    (PAIR, "CNY@ICBC", "Its fields are asset, amount"),
     (PAIR, "asset=CNY@ICBC,amuont=1", "Did you mean amount?"),
     (PAIR, "CNY@CCB,1.5", "decimals of CNY@CCB are not known"),
     (PAIR, "{", "not JSON"),
     (PAIR, ["CNY@ICBC", 12345678901234567.89], "Write it in quotes"),
     (PAIR, ["CNY@ICBC", float("nan")], "Write it in quotes"),
-    (PAIR, 7, "It has asset, amount"),
+    (PAIR, 7, "Its fields are asset, amount"),
     (f.ListOf("pairs", PAIR), "CNY@ICBC,1;CNY@ICBC,1.005", r"pairs 2\): |in pairs 2"),
     (f.ListOf("days", f.Day("day"), most=1), "2026-03-03,2026-03-02", "has 2 items, not 0 to 1"),
     (f.ListOf("days", f.Day("day"), ascending=True), "2026-03-03,2026-03-03", "duplicate"),
@@ -326,7 +326,7 @@ def test_wrong_names_are_answered_with_the_nearest_right_one() -> None:
 
 def test_what_is_wrong_as_a_whole_is_refused_before_it_is_sent() -> None:
     policy = Policy(5, ((KEY, 1),))
-    with pytest.raises(InvalidInput, match="set_policy is not possible"):
+    with pytest.raises(InvalidInput, match="the arguments of set_policy are not valid"):
         t.operation_of("set_policy", {"account": "alice", "policy": policy}, NAMES)
 
 

@@ -23,5 +23,5 @@ def test_numbers_become_plain(text: str, point: str, number: str) -> None:
     "text", ["", ".", "-", "1,5", "0,885", "1,23,456", "1,234 567", "1.234,5", "1e5", "٣", "1_000"]
 )
 def test_what_only_looks_like_a_number_is_none(text: str) -> None:
-    with pytest.raises(ValueError, match="is no number"):
+    with pytest.raises(ValueError, match="is not a number"):
         plain_number(text)

@@ -80,7 +80,7 @@ def test_numbers_keep_their_meaning_and_say_it(read: Reader, given: str | int, v
         (read_time_of_day, "0900", "write it with a colon"),
         (read_time_of_day, "24:01", "not a time of day"),
         (read_time_of_day, "9 am", "not a time of day"),
-        (read_time_of_day, "1441", "more than the minutes of a day"),
+        (read_time_of_day, "1441", "more than the number of minutes in a day"),
         (read_weekday, "7", "not a weekday"),
         (read_weekday, "someday", "not a weekday"),
         (read_utc_offset, "-330", "not an offset"),  # three and a half hours, or five and a half

@@ -107,7 +107,10 @@ def enable(
 
     def key_of(party: str, given: str, option: str) -> PoolKey:
         if not given and not remote.consortium.keys_of(remote.consortium.account(party)):
-            hint = f"Let it run 'p2pledger confidential key {asset} {party}', and give that with {option} and --draft"
+            hint = (
+                f"Have the party run 'p2pledger confidential key {asset} {party}', and pass the result with {option} "
+                "and --draft"
+            )
             raise InvalidInput(f"the key of {party} is not here", hint=hint, code="no_key")
         if not given:
             return _next_key(remote, asset, party, sending.node)
@@ -235,7 +238,11 @@ def release(
     freezes = sorted({each for line in lines for each in line.frozen_by if each.hex().startswith(order.lower())})
     if len(freezes) != 1:
         hint = f"Name one with --order: {', '.join(each.hex()[:8] for each in freezes)}" if freezes else ""
-        raise InvalidInput(f"the notes of {owner} are under {len(freezes)} such freezes", hint=hint, code="usage")
+        raise InvalidInput(
+            f"the notes of {owner} are under {len(freezes)} freeze orders, and exactly one is needed",
+            hint=hint,
+            code="usage",
+        )
     parts = _parts([line.id for line in lines if freezes[0] in line.frozen_by])
     orders = [ReleaseNotes(pool.regulator, second, pool.asset, freezes[0], part) for part in parts]
     sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
@@ -335,7 +342,11 @@ def _owned(remote: Remote, pool: PoolLine, owner: str, node: str, reader: bytes 
         found = [entry for entry in entries if entry.account == account and entry.amount]
     if not found:
         unread = sum(entry.key is None for entry in entries)
-        why = f"{unread} notes are sealed to keys that are not here; the keeper may read them" if unread else ""
+        why = (
+            f"{unread} notes are encrypted to keys that are not here; the keeper may be able to read them"
+            if unread
+            else ""
+        )
         raise InvalidInput(f"{owner} has no notes in this pool", why=why, code="unknown_note")
     return found
 

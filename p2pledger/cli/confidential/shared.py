@@ -33,9 +33,9 @@ def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int 
     from p2pledger.primitives.errors import InvalidInput
 
     if confidential and (simulate or max_fee is not None or draft is not None):
-        raise InvalidInput("--simulate, --max-fee and --draft do not go with --confidential", code="usage")
+        raise InvalidInput("--simulate, --max-fee and --draft cannot be used with --confidential", code="usage")
     if once and not confidential:
-        raise InvalidInput("--once goes only with --confidential", code="usage")
+        raise InvalidInput("--once needs --confidential", code="usage")
     return confidential
 
 

@@ -140,7 +140,7 @@ def show_holdings(remote: Remote, member: str, node: str, *, as_json: bool, has_
     from p2pledger.primitives.text.amounts import amount_text
 
     if has_other_options:
-        raise InvalidInput("only the owner sees confidential holdings, and only the present ones", code="usage")
+        raise InvalidInput("only the owner can see confidential holdings, and only the current ones", code="usage")
     account, keypairs = remote.consortium.account(member), list(remote.consortium.member_keys.values())
 
     async def run() -> list[NoteBalance]:

@@ -275,9 +275,9 @@ def _require_known_rules(options: Iterable[Option]) -> None:
     for change in [decode_change(data) for option in options for data in option.changes]:
         if isinstance(change, ActivateRules) and change.version > NEWEST_RULES:
             raise InvalidInput(
-                f"this program does not know rules version {change.version}",
-                why="every node that runs this program would stop, and no vote could reverse that",
-                hint="Install the newer program first, or pass --unknown-rules",
+                f"this release does not support rules version {change.version}",
+                why="every node that runs this release would stop, and no vote could reverse that",
+                hint="Install the newer release first, or pass --unknown-rules",
                 code="unknown_rules",
             )
 

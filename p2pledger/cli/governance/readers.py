@@ -106,7 +106,9 @@ async def _keepers_here(remote: Remote, node: str) -> list[str]:
     found = [name for line in keepers if (name := remote.signer_for(line.account))]
     if not found:
         why = f"registers are kept by {', '.join(line.name for line in keepers)}"
-        raise InvalidInput("no keeper's key is here", where=str(remote.directory / "keys"), why=why, code="no_key")
+        raise InvalidInput(
+            "no register keeper's key is available here", where=str(remote.directory / "keys"), why=why, code="no_key"
+        )
     return found
 
 

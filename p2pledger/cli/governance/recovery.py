@@ -137,7 +137,7 @@ def order(
     from hashlib import file_digest
 
     if len(by) != 2:
-        raise InvalidInput("an order needs two regulators", hint="Give --by twice", code="usage")
+        raise InvalidInput("a regulatory order needs two regulators", hint="Give --by twice", code="usage")
     with document.open("rb") as file:
         digest = file_digest(file, "sha256").hexdigest()
     fields = {"authority": by[0], "approver": by[1], "document": digest, "lock_hours": str(lock_hours)}

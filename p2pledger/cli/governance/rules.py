@@ -68,8 +68,8 @@ def show(common: Common) -> None:
     say(f"height {standing.height:,}, epoch {standing.epoch:,}, which ends with height {end:,}")
     if any(version not in RULES_VERSIONS for version, _ in standing.to_come):
         say(
-            "this program does not know the scheduled version, so its nodes will stop before that height; "
-            "install a newer one"
+            "this release does not support the scheduled version, so its nodes will stop before that height; install "
+            "a newer one"
         )
 
 
@@ -107,8 +107,8 @@ def propose(
     newest = max([standing.in_force, *(version for version, _ in standing.to_come)])
     if newest >= NEWEST_RULES:
         raise InvalidInput(
-            f"there is nothing after rules version {newest}",
-            why=f"this program knows versions up to {NEWEST_RULES}",
+            f"there is no rules version after {newest}",
+            why=f"this release supports versions up to {NEWEST_RULES}",
             code="no_newer_rules",
         )
     earliest = max([standing.epoch + EPOCHS_AHEAD, *(since + 1 for _, since in standing.to_come)])
@@ -118,7 +118,9 @@ def propose(
         )
     if epoch is not None and epoch >= 2**64:
         raise InvalidInput(
-            f"epoch {epoch} will never come", hint=f"The earliest possible epoch is {earliest}", code="bad_epoch"
+            f"epoch {epoch} is too far in the future",
+            hint=f"The earliest possible epoch is {earliest}",
+            code="bad_epoch",
         )
     genesis = remote.consortium.genesis
     proposal = RulesProposal(genesis.network_id, NEWEST_RULES, earliest if epoch is None else epoch)

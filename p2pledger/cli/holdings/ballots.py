@@ -41,7 +41,11 @@ def cast(
         raise InvalidInput("a ballot needs choices, or --withdraw", hint="Give one of the two", code="usage")
     parts = [each.partition("=") for each in choices or ()]
     if len({sign for _, sign, _ in parts}) > 1:
-        raise InvalidInput("only some choices have a number", hint="Give the votes of all, or of none", code="usage")
+        raise InvalidInput(
+            "only some of the choices have a number of votes",
+            hint="Give a number for every choice, or for none",
+            code="usage",
+        )
     ballot = {"choices": [name for name, _, _ in parts], "votes": [votes for _, sign, votes in parts if sign]}
     return {"by": who, "vote": vote, "holder": holder, "omnibus": omnibus, "asset": asset, **ballot}
 

@@ -123,7 +123,10 @@ def export(
         return
     if follow:
         if last or proofs or form is not FileFormat.PARQUET or (once and every_s):
-            what = "--follow writes Parquet, and takes neither --to nor --proofs, nor --every with --once"
+            what = (
+                "--follow writes only Parquet, and cannot be used with --to or --proofs, or with both --every and "
+                "--once"
+            )
             raise InvalidInput(what, code="usage")
         require_packages("--follow", "pyarrow")
         from p2pledger.cli.holdings.followed_export import report
@@ -148,8 +151,8 @@ def export(
     if every_s or once or no_hold or take_over or metrics or re.match(r"\w+://", str(out)):
         raise InvalidInput("--every, --once, --no-hold, --take-over, --metrics and s3:// need --follow", code="usage")
     if proofs and tables != [TABLES["register"]]:
-        hint = "Export the table ledger too: 'p2pledger verify --export' checks the other tables against it"
-        raise InvalidInput("--proofs applies only to the table register", hint=hint, code="usage")
+        hint = "Export the 'ledger' table too: 'p2pledger verify --export' checks the other tables against it"
+        raise InvalidInput("--proofs applies only to the 'register' table", hint=hint, code="usage")
     done: list[dict[str, Any]] = []
     with selected(directory, node, reader, first, last, asset, party) as (_, source):
         if proofs:
@@ -187,7 +190,7 @@ def _provable(source: Source) -> Source:
 
     engine, last = source.past.genesis.engine, source.selection.last
     if engine != "simplex":
-        hint = "Export the table ledger with it instead"
+        hint = "Export the 'ledger' table with it instead"
         raise InvalidInput(f"blocks have no finality certificates under {engine}", hint=hint, code="wrong_engine")
     if not 0 < last == source.past.finals.newest():
         return source

@@ -77,7 +77,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
         write_durably(file, f"{value.hex()}\n".encode(), mode=0o600, fresh=True)
     except FileExistsError:
         hint = "Name a new file: each lottery needs its own secret"
-        raise InvalidInput(f"{file} exists", hint=hint, code="usage") from None
+        raise InvalidInput(f"{file} exists already", hint=hint, code="usage") from None
     digest = hashlib.sha256(value).hexdigest()
     if as_json:
         emit("p2pledger.secret/1", {"file": str(file), "hash": digest})
@@ -92,7 +92,7 @@ def reveal(who: SignerArgument, offering: OfferingArgument, file: _SecretFile) -
     text = text_of(read_bounded(file, 1_024), str(file)).strip()
     if not _HEX_32.fullmatch(text):
         hint = "Name the file that 'p2pledger company offering secret' wrote"
-        raise InvalidInput(f"{file} holds no secret", hint=hint, code="bad_field")
+        raise InvalidInput(f"{file} does not contain a secret", hint=hint, code="bad_field")
     return {"by": who, "offering": offering, "secret": text}
 
 

@@ -49,7 +49,11 @@ def up(
     from p2pledger.services.web.launcher import explorer_beside, is_installed
 
     if has_genesis(directory):
-        raise InvalidInput("this is the directory of one network", where=str(directory), code="usage")
+        raise InvalidInput(
+            "this directory belongs to a single network, and cannot hold linked ones",
+            where=str(directory),
+            code="usage",
+        )
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     if detach:
         arguments = ["link", "up", "--directory", str(directory.absolute())]

@@ -53,7 +53,11 @@ def write_terms(
     from p2pledger.services.relay.terms import save_terms
 
     if "->" in str(file):
-        raise InvalidInput(f"{str(file)!r} is a leg", hint="Give the file to write first", code="usage")
+        raise InvalidInput(
+            f"{str(file)!r} is a leg, not a file name",
+            hint="Give the name of the file to write before the legs",
+            code="usage",
+        )
     by_ledger = pairs_of("--calendar", calendars, "LEDGER=CALENDAR")
 
     async def work(linked: LinkedLedgers) -> None:
@@ -155,7 +159,10 @@ def refuse(
         if not on and not undecided:
             hint = "Refuse on a ledger that has not voted, and give its directory with -d"
             raise InvalidInput(
-                "every ledger here has voted", why=f"the trade is {before.status}", hint=hint, code="already_voted"
+                "every ledger given here has already voted on the trade",
+                why=f"the trade is {before.status}",
+                hint=hint,
+                code="already_voted",
             )
         named = [each for each in await _ledgers_of(linked, terms, by, refusers_of) if each in undecided]
         ledger = on or (named or undecided)[0]

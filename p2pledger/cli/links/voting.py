@@ -145,7 +145,7 @@ def _own(linked: LinkedLedgers, on: str, other: Description) -> str:
     others = [name for name, each in linked.ledgers.items() if each.client.genesis.network_id != described]
     if not others or (on in linked.ledgers and on not in others):
         hint = "Give the other network's description, and your own network's directory"
-        raise InvalidInput("the file describes the network that would vote on it", hint=hint, code="usage")
+        raise InvalidInput("the file describes your own network, not the one to link to", hint=hint, code="usage")
     return chosen(on, others)
 
 

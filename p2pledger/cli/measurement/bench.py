@@ -79,7 +79,11 @@ def bench_core(
 
     unknown = sorted(set(level or []) - set(core.levels()))
     if unknown:
-        raise InvalidInput(f"no level {unknown[0]!r} here", hint=f"one of {', '.join(core.levels())}", code="usage")
+        raise InvalidInput(
+            f"CPU level {unknown[0]!r} is not available on this machine",
+            hint=f"one of {', '.join(core.levels())}",
+            code="usage",
+        )
     if not any(only in name for name in SECTIONS):
         raise InvalidInput(f"no section has {only!r} in its name", hint=f"one of {', '.join(SECTIONS)}", code="usage")
     require_memory("--accounts", accounts * 100)
@@ -534,7 +538,11 @@ def bench_capacity(
     overrides = read_overrides(set_options)
     paced = interval_parameters(engine, interval) if interval else {}
     if taken := sorted(overrides.keys() & {*paced, *varied_parameters(engine)}):
-        raise InvalidInput(f"this benchmark sets {taken[0]} itself", hint="Use --sizes and --block-ms", code="usage")
+        raise InvalidInput(
+            f"this benchmark sets {taken[0]} itself, so it cannot be given",
+            hint="Use --sizes and --block-ms",
+            code="usage",
+        )
     plan = Plan(
         workload,
         validators=validators,

@@ -104,7 +104,9 @@ def load(
 
     part = re.fullmatch(r"([0-9]{1,4})/([0-9]{1,4})", generator.strip())
     if part is None:
-        raise InvalidInput(f"--generator cannot be {generator!r}", hint="The second of four is 2/4", code="usage")
+        raise InvalidInput(
+            f"--generator cannot be {generator!r}", hint="Write 2/4 for the second of four generators", code="usage"
+        )
     number, count = map(int, part.groups())
     start_ms, ask = None if start in ("", "-") else _read_start_ms(start), _ask_start_ms if start == "-" else None
     target = Target(directory, tuple(nodes or ()), number, count, start_ms, every, ask)

@@ -78,7 +78,7 @@ def read_network(path: Path) -> str:
         data = read_bounded(path)
     except OSError as error:
         why = error.strerror or str(error)
-        raise InvalidInput("the network cannot be read", where=str(path), why=why, code="usage") from None
+        raise InvalidInput("the network's description cannot be read", where=str(path), why=why, code="usage") from None
     text = text_of(data, str(path), code="usage")
     Topology.parse(text, where=str(path))
     return text

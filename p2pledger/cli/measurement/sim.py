@@ -569,7 +569,7 @@ def _check(engine: str, plant: str) -> None:
         raise InvalidInput(f"no fault is called {plant!r}", hint=f"One of {', '.join(PLANTS)}", code="usage")
     if plant and engine not in PLANTS[plant].engines:
         engines = ", ".join(PLANTS[plant].engines)
-        raise InvalidInput(f"{plant} means nothing under {engine}", hint=f"Take --engine {engines}", code="usage")
+        raise InvalidInput(f"{plant} has no effect under engine {engine}", hint=f"Use --engine {engines}", code="usage")
 
 
 def _listed(violations: Iterable[Violation]) -> list[dict[str, object]]:

@@ -120,7 +120,7 @@ def up(
 
     _, new_engine = chosen(profile, engine)
     if degree == 1:
-        raise InvalidInput("a network with one peer per node is not connected", hint="2 or more", code="usage")
+        raise InvalidInput("one peer per node is too few to connect the network", hint="Use 2 or more", code="usage")
     is_asked_for = explorer or (explorer is None and explorer_port > 0)
     if is_asked_for:
         require_installed()
@@ -482,7 +482,9 @@ def advance(
 
     if is_institution(directory):
         what = "only the clocks of a development cluster can be advanced"
-        raise BadConfiguration(what, where=str(directory), why="this is an institution", code="no_cluster")
+        raise BadConfiguration(
+            what, where=str(directory), why="this directory belongs to an institution", code="no_cluster"
+        )
     load_genesis(directory)
     details = {"when": when[:200], "timeout_s": timeout}
     time_ms = int(trio.run(partial(request, directory, "advance", timeout_s=timeout + 30, details=details)))

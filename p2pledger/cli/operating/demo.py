@@ -95,10 +95,12 @@ def demo(
     elif explorer is None:
         explorer = is_installed() and not as_json
     if stay and not scenario:
-        raise InvalidInput("--stay goes only with --scenario", code="usage")
+        raise InvalidInput("--stay needs --scenario", code="usage")
     if scenario:
         if kill or partition or trades or limit or engine or profile or set_options:
-            raise InvalidInput("a scenario defines its own run: only --directory and --json go with it", code="usage")
+            raise InvalidInput(
+                "a scenario defines its own run: only --directory and --json can be used with it", code="usage"
+            )
         if scenario == venues.NAME:
             _play_venues(validators, seed, directory, as_json=as_json, explorer=explorer, stay=stay)
         else:

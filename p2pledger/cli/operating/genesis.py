@@ -138,7 +138,9 @@ def write_new(path: Path, data: bytes) -> None:
         write_durably(path, data, fresh=True)
     except FileExistsError:
         if path.stat().st_size != len(data) or path.read_bytes() != data:
-            raise InvalidInput(f"{path} exists", hint="Delete it, or choose another file", code="exists") from None
+            raise InvalidInput(
+                f"{path} exists already", hint="Delete it, or choose another file", code="exists"
+            ) from None
 
 
 def _risks(founding: Founding) -> list[str]:

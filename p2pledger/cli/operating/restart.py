@@ -56,7 +56,8 @@ def report(
     restarting.restartable_genesis(directory)
     if not yes:
         raise InvalidInput(
-            f"after a report, {institution.card.name} runs again only under a restart",
+            f"once it has written a restart report, {institution.card.name} can run again only after a restart of the "
+            "network",
             hint="If the lost validators cannot come back with their vote logs, add --yes",
             code="usage",
         )
@@ -219,7 +220,7 @@ def _require_new(path: Path) -> None:
     from p2pledger.primitives.errors import InvalidInput
 
     if path.exists():
-        raise InvalidInput(f"{path} exists", hint="Choose another file", code="exists")
+        raise InvalidInput(f"{path} exists already", hint="Choose another file", code="exists")
     if not path.parent.is_dir():
         raise InvalidInput(f"{path.parent} is not a directory", code="no_directory")
 

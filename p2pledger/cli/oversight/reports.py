@@ -146,7 +146,9 @@ def exposure(
     form = report.form
     if not money and (publisher or graph or group != "party" or max_age != 5):
         hint = "Add one such as --in CNY@ICBC"
-        raise InvalidInput("--publisher, --max-age, --group and --graph need a money", hint=hint, code="usage")
+        raise InvalidInput(
+            "--publisher, --max-age, --group and --graph need a currency to value in", hint=hint, code="usage"
+        )
     with report.opened("", at) as source:
         lines = exposures(source.read, party=_party(source, party), asset=_assets(source, asset))
         if not money:

@@ -40,13 +40,15 @@ def new(
 
     folder, stem = Path(name).parent, Path(name).name.removesuffix(".vy")
     if not re.fullmatch(r"\w[\w-]{0,63}", stem, re.ASCII):
-        raise InvalidInput(f"{stem!r} is not a name for a program", hint="Use letters, digits, _ and -", code="usage")
+        raise InvalidInput(
+            f"{stem!r} is not a valid name for a program", hint="Use letters, digits, _ and -", code="usage"
+        )
     chosen = compiler.template(template or (stem if stem in compiler.TEMPLATES else "blank"))
     tests = (compiler.TEMPLATE_FOLDER / f"{chosen.name}.test").read_bytes()
     tests = tests.replace(f'"{chosen.name}.vy"'.encode(), f'"{stem}.vy"'.encode())
     files = {folder / f"{stem}.vy": chosen.source, folder / f"test_{stem.replace('-', '_')}.py": tests}
     for path in filter(Path.exists, files):
-        raise InvalidInput(f"{path} exists", hint="Choose another name", code="usage")
+        raise InvalidInput(f"{path} exists already", hint="Choose another name", code="usage")
     folder.mkdir(parents=True, exist_ok=True)
     for path, content in files.items():
         with path.open("xb") as file:

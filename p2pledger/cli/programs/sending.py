@@ -199,8 +199,8 @@ def publish(
     abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abis)]
     files = *abis, (compiled.source, line.source, line.has_source)
     if not (missing := [data for data, stated, is_there in files if not is_there and sha256(data).digest() == stated]):
-        why = "its files are published, or its deployment states other hashes"
-        raise InvalidInput("the program lacks nothing of this source", why=why, code="unknown_file")
+        why = "its files are already published, or its deployment states other hashes"
+        raise InvalidInput("there is nothing to publish from this source", why=why, code="unknown_file")
     for data in missing:
         fields = {"by": who, "program": line.program.hex(), "content": data.hex()}
         send_operation("publish_program_file", fields, None, directory, node, False, timeout, None, False, None)

@@ -51,7 +51,7 @@ def verify(
         from p2pledger.cli.proofs.verify_export import check_export
 
         if certificate is not None or node:
-            raise InvalidInput("--export goes with neither a node nor --certificate", code="usage")
+            raise InvalidInput("--export cannot be used with a node or with --certificate", code="usage")
         check_export(export, known_genesis(genesis_hash, directory), as_json=as_json)
         return
     if certificate is not None:
@@ -130,5 +130,7 @@ def known_hash(text: str, directory: Path) -> bytes | None:
     except ValueError:
         known = b""
     if len(known) != 32:
-        raise InvalidInput(f"{text!r} is not the hash of a genesis", why="64 hexadecimal digits", code="usage")
+        raise InvalidInput(
+            f"{text!r} is not the hash of a genesis", why="it must have 64 hexadecimal digits", code="usage"
+        )
     return known

@@ -90,7 +90,7 @@ def selected(
         final = past.catch_up(_PATIENCE_S)
         newest = past.index.height
         if newest < final:
-            behind = f"the index has reached height {newest} of {final}"
+            behind = f"the index has only reached height {newest} of {final}"
             if must_be_current:
                 raise InvalidInput(behind, hint=_CATCH_UP, code="index_behind")
             say(f"{behind}; it catches up while its node runs")
@@ -130,7 +130,7 @@ def _last(past: Past, text: str, register: bytes, final: int) -> int:
     kind, number = read_moment(text)
     found = _moment(past, kind, number, register, final)
     if kind == "height" and number > found.height:
-        say(f"height {number} is not final yet; the newest one, {found.height}, answers")
+        say(f"height {number} is not final yet; showing the newest final height, {found.height}")
     elif kind != "height" and found.asked_ms < found.time_ms:
         say(f"{text} is before the first block; that one answers")
     return found.height

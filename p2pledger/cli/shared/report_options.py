@@ -94,7 +94,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
         reached = past.index.height
         after, height = period_of(past, first, last) if reached >= 0 else (0, reached)
         if reached <= height < final:  # The period may go on in blocks that the index lacks.
-            what = f"the index has reached height {reached} of {final}"
+            what = f"the index has only reached height {reached} of {final}"
             raise P2PLedgerError(
                 what, hint="Let its node run and ask again, or give an earlier --at", code="index_behind"
             )

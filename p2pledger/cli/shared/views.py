@@ -105,7 +105,7 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
     async with earlier(client, at, register=asset[12:]) as past:
         found = past.of
         if at.strip().isdecimal() and int(at) > found.height:
-            say(f"height {at} is not final yet; the newest one answers")
+            say(f"height {at} is not final yet; showing the newest final height")
         if 0 < found.asked_ms < found.time_ms:
             say(f"{at} is before the first block; that one answers")
         day = f"; the day ended at {time_text(found.asked_ms)}, by calendar {found.calendar}" if found.calendar else ""
@@ -216,8 +216,8 @@ def number_named(directory: Path, node: str, kind: str, text: str | int, reader:
             return int(text)
     elif re.fullmatch("[0-9a-fA-F]{4,64}", text):
         return line_of(directory, node, kind, text, reader).number
-    hint = f"Give a number from {least} on, or the first digits of its identifier"
-    raise InvalidInput(f"{text!r} names no {kind}", hint=hint, code="usage")
+    hint = f"Give a number of {least} or more, or the first digits of its identifier"
+    raise InvalidInput(f"{text!r} does not identify a {kind}", hint=hint, code="usage")
 
 
 def reference_of(field: str, text: str) -> bytes:

@@ -284,7 +284,7 @@ def _bounds(parse: Callable[[str], int], low: tuple[str, str], high: tuple[str, 
         except ValueError as error:
             raise InvalidInput(f"{flag}: {error}", code="usage") from None
     if bounds[0] > bounds[1]:
-        raise InvalidInput(f"{' '.join(low)} is beyond {' '.join(high)}", code="usage")
+        raise InvalidInput(f"{' '.join(low)} must not exceed {' '.join(high)}", code="usage")
     return bounds[0], bounds[1]
 
 

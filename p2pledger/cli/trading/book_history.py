@@ -162,7 +162,7 @@ def _interval_s(text: str, limit: int) -> int:
     from p2pledger.primitives.responses.executions import MAX_INTERVAL_S
 
     if limit > 1_000:
-        raise InvalidInput("--limit is at most 1,000 with --bars", hint="Choose a longer interval", code="usage")
+        raise InvalidInput("--limit must be at most 1,000 with --bars", hint="Choose a longer interval", code="usage")
     found = re.fullmatch("([0-9]{1,8})([smhd])", text)
     seconds = int(found[1]) * {"s": 1, "m": 60, "h": 3_600, "d": 86_400}[found[2]] if found else 0
     if text != "auto" and not 0 < seconds <= MAX_INTERVAL_S:

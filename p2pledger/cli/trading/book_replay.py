@@ -120,7 +120,9 @@ def _check_outputs(outputs: Sequence[Path | None], inputs: Sequence[Path]) -> No
     for path in filter(None, outputs):
         if os.path.realpath(path) in taken:
             hint = "Name another file to write"
-            raise InvalidInput("the replay also uses this file", where=str(path), hint=hint, code="usage")
+            raise InvalidInput(
+                "this file is already an input or output of the replay", where=str(path), hint=hint, code="usage"
+            )
         if path.is_dir() or not os.access(path if path.exists() else path.parent, os.W_OK):
             raise InvalidInput("this file cannot be written", where=str(path), code="usage")
         taken.append(os.path.realpath(path))
@@ -140,7 +142,9 @@ def _rows_in_calls(rows: Sequence[Row], text: str) -> list[int]:
             calls[-1].append(row.number)
     named = rows_named(text, rows) if text else [call[-1] for call in calls]
     if outside := set(named).difference(*calls):
-        raise InvalidInput(f"no call is under way after row {min(outside)}", where="--indicative-after", code="usage")
+        raise InvalidInput(
+            f"no call auction is in progress after row {min(outside)}", where="--indicative-after", code="usage"
+        )
     return named
 
 

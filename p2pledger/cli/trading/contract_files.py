@@ -376,9 +376,9 @@ def _calendar_faults(name: str, calendars: _Calendars) -> list[Fault]:
     except P2PLedgerError:  # The other checks need no node.
         known = None
     if known is None:
-        hint = "Signing needs it on the ledger. Name a running one with --directory"
+        hint = "To sign the contract, the calendar must be on the ledger. Name a running network with --directory"
         return [Fault("calendar", f"'{name}' could not be checked", hint, is_fatal=False)]
-    hint = f"Signing refuses it. Known are {', '.join([*CALENDARS, *known])}"
+    hint = f"The contract cannot be signed with it. The known calendars are {', '.join([*CALENDARS, *known])}"
     return [] if name in known else [Fault("calendar", f"'{name}' is not on the ledger", hint)]
 
 

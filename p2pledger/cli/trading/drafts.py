@@ -77,7 +77,11 @@ def sign(
         )
         return
     if to_file:
-        raise InvalidInput("--draft is for drafts on the ledger", hint="A file is signed in place", code="usage")
+        raise InvalidInput(
+            "--draft applies only to drafts that are posted on the ledger",
+            hint="A draft file is signed in place",
+            code="usage",
+        )
     draft = _known(file, common.directory, common.node)
     require_shown(draft)
     if not who and not key:

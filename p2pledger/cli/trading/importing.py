@@ -100,7 +100,7 @@ def import_files(
 
     if template or sample:
         if files or dry_run or show or (template and sample):
-            raise InvalidInput("--template and --sample take no files, and exclude other actions", code="usage")
+            raise InvalidInput("--template and --sample cannot be combined with files or other actions", code="usage")
         _write(template, sample, sending.as_json)
         return
     draft = mapping if mapping and dry_run and not show and not mapping.exists() else None

@@ -65,7 +65,7 @@ class _Mailbox:
     def get(self, number: int) -> Message:
         message = self.inbox.get(number)
         if not self.may_see(message):
-            raise InvalidInput(f"message {number} is not one of {self.member}", code="not_entitled")
+            raise InvalidInput(f"message {number} does not belong to {self.member}", code="not_entitled")
         return message
 
 
@@ -353,7 +353,7 @@ def write_rejection(
     if message.instruction:
         answer = f"cancellation {number}" if request else f"status {message.instruction.hex()[:16]}"
         hint = f"Write its status: p2pledger message out {answer}"
-        raise InvalidInput(f"message {number} has entered", hint=hint, code="not_open")
+        raise InvalidInput(f"message {number} has already been entered on the ledger", hint=hint, code="not_open")
     settings = Settings.load(directory)
     _write(cancellation_advice(message, request, None, settings) if request else rejection(message, settings), out)
 

@@ -72,25 +72,25 @@ class Card:
             or name != name.strip().lstrip(".")
             or "/" in name
         ):
-            why = "a name has 1 to 64 bytes, no slash, no dot in front and no space at its ends"
-            raise BadConfiguration(f"{name[:80]!r} cannot name an institution", why=why)
+            why = "a name must have 1 to 64 bytes, without a slash, a leading dot, or a space at either end"
+            raise BadConfiguration(f"{name[:80]!r} is not a valid name for an institution", why=why)
         require_known([self.kind], KINDS, f"{name}: kind")
         require_known(self.roles, ROLES, f"{name}: role")
         if len(set(self.roles)) < len(self.roles):
             raise BadConfiguration(f"{name} has a role twice")
         for what, is_needed in (("member_key", self.is_member), ("node_key", self.has_node)):
             if getattr(self, what) and not is_needed:
-                raise BadConfiguration(f"{name} is a {self.kind}, and has no {what}")
+                raise BadConfiguration(f"{name} is a {self.kind}, so its card must not have a {what}")
             try:
                 if is_needed:
                     bytes_of(getattr(self, what), 32)
             except ValueError as error:
-                raise BadConfiguration(f"the {what} of {name} is no key", why=str(error)) from None
+                raise BadConfiguration(f"the {what} of {name} is not a valid key", why=str(error)) from None
         if self.is_validator and not self.address:
             raise BadConfiguration(f"validator {name} has no address", hint="Give --address HOST:PORT")
         if self.address and is_wildcard(host_and_port(self.address, f"{name}: address")[0]):
             hint = "Give the name or address by which others reach it; --listen says where it listens"
-            raise BadConfiguration(f"nobody can reach {name} at {self.address}", hint=hint)
+            raise BadConfiguration(f"other nodes cannot reach {name} at {self.address}", hint=hint)
         if not self.region.isprintable() or len(self.region.encode()) > 64:
             raise BadConfiguration(f"the region of {name} must be a name of 64 bytes at most")
         if not 0 < self.weight < 2**32:
@@ -126,7 +126,7 @@ class Card:
             is_texts = isinstance(value, list) and all(isinstance(item, str) for item in value)
             values[name] = tuple(sorted(value)) if is_texts else value
             if type(values[name]) is not type(defaults[name]):
-                kinds: dict[type, str] = {str: "a text", int: "a whole number", tuple: "a list of texts"}
+                kinds: dict[type, str] = {str: "a string", int: "a whole number", tuple: "a list of strings"}
                 raise BadConfiguration(f"{name} of {who} must be {kinds[type(defaults[name])]}, not {value!r}")
             if name.endswith("_key"):
                 values[name] = value.lower()
@@ -138,7 +138,9 @@ def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
     tables = values.get("members")
     try:
         if not isinstance(tables, list) or not tables or not all(isinstance(table, dict) for table in tables):
-            raise BadConfiguration("there are no [[members]]", hint="'p2pledger node init' writes a card.toml with one")
+            raise BadConfiguration(
+                "the file has no [[members]] table", hint="'p2pledger node init' writes a card.toml with one"
+            )
         return tuple(map(Card.of, tables))
     except BadConfiguration as error:
         error.where = where
@@ -165,7 +167,7 @@ def read_small(path: Path, what: str) -> bytes:
         why = error.strerror or str(error)
         raise BadConfiguration(f"the {what} cannot be read", where=str(path), why=why, code="unreadable") from None
     if len(data) > _MOST_FILE_BYTES:
-        raise BadConfiguration(f"this is no {what}", where=str(path), why="it is too large")
+        raise BadConfiguration(f"this is not a {what}", where=str(path), why="it is too large")
     return data
 
 

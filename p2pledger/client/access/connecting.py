@@ -62,7 +62,9 @@ async def connect(
     keypairs = [_keypair(key) for key in keys]
     if directory or not (host and port and genesis and keypairs):
         hint = "Give the directory of a cluster, or host, port, genesis and keys of a node"
-        raise InvalidInput("it is not clear where to connect", hint=hint, code="usage")
+        raise InvalidInput(
+            "the connection arguments are incomplete, or mix a directory with a host", hint=hint, code="usage"
+        )
     known = genesis if isinstance(genesis, Genesis) else load_genesis(Path(genesis))
     async with Client.connect(
         host, port, known, keypairs[0], name=member or _owner(keys[0]), node_key=node_key

@@ -68,7 +68,9 @@ def validator_names(count: int) -> tuple[str, ...]:
     """Return CCDC, CSDC, VENUE-A, VENUE-B and so on. Raises InvalidInput unless there are 1 to 40."""
     if not 1 <= count <= MAX_VALIDATORS:
         raise InvalidInput(
-            f"{count} validators are not possible here", why=f"1 to {MAX_VALIDATORS} are", code="bad_validators"
+            f"a network cannot have {count} validators",
+            why=f"the number must be 1 to {MAX_VALIDATORS}",
+            code="bad_validators",
         )
     venues = [f"VENUE-{chr(65 + i)}" if i < 26 else f"VENUE-{i + 1}" for i in range(max(0, count - 2))]
     return (*DEPOSITORIES, *venues)[:count]
@@ -124,8 +126,8 @@ class Consortium:
         names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
         for validator in names:
             if "/" in validator or validator.startswith("."):
-                why = "it names the node's directory, so it has no slash and no leading dot"
-                raise InvalidInput(f"{validator!r} cannot name a validator", why=why, code="bad_validators")
+                why = "the name is used for the node's directory, so it cannot have a slash or a leading dot"
+                raise InvalidInput(f"{validator!r} is not a valid name for a validator", why=why, code="bad_validators")
         plans = {depository: MemberPlan(depository, ("depository",)) for depository in DEPOSITORIES}
         plans[BANK] = MemberPlan(BANK, ("bank",))
         for validator in names:
@@ -302,7 +304,7 @@ def load_genesis(directory: Path) -> Genesis:
         if is_institution(directory):
             hint = "Join one with: p2pledger node join NETWORK_FILE"
             raise BadConfiguration(
-                "this institution is in no network yet", where=str(directory), hint=hint, code="not_joined"
+                "this institution has not joined a network yet", where=str(directory), hint=hint, code="not_joined"
             ) from None
         raise BadConfiguration(
             "there is no cluster here",

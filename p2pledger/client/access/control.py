@@ -47,12 +47,12 @@ async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = N
     while (end := data.find(b"\n")) < 0:
         chunk = await stream.receive_some(4096)
         if not chunk or len(data) > _MAX_LINE_BYTES:
-            raise ValueError("no line")
+            raise ValueError("the message is not a complete line")
         data += chunk
     values = parse_json(data[:end])
     del data[: end + 1]
     if not isinstance(values, dict):
-        raise ValueError("no object")
+        raise ValueError("the message is not a JSON object")
     return values
 
 
@@ -103,7 +103,7 @@ async def request(
             "the process that runs the cluster does not answer",
             where=str(directory / SOCKET_FILE),
             why=str(error),
-            hint="If a program runs it with Cluster or run_node, control it from that program",
+            hint="If an application runs it with Cluster or run_node, control it from that application",
             code="not_running",
         ) from None
     finally:

@@ -127,12 +127,16 @@ def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, 
     minimums = {name: least for name, least in _MIN_TO_TRADE.items() if name in overrides}
     for name, least in (minimums | {"lane_bytes": changed.max_batch_bytes}).items():
         if getattr(changed, name) < least:
-            raise BadConfiguration(f"parameter {name} must be at least {least:,}", why="no trade would settle")
+            raise BadConfiguration(
+                f"parameter {name} must be at least {least:,}", why="with less, no trade could settle"
+            )
     names = "block_interval_ms" if engine == "simplex" else "slot_ms and finality_depth"
     if finality_s(engine, changed) > _MAX_FINALITY_S:
         raise BadConfiguration("a block would take more than a day to become final", hint=f"Lower {names}")
     if engine == "pow" and overrides.get("initial_difficulty", 0) > measured_difficulty(1000 * _MAX_FINALITY_S):
-        raise BadConfiguration("this machine would mine a block for more than a day", hint="Lower initial_difficulty")
+        raise BadConfiguration(
+            "this machine would need more than a day to mine a block", hint="Lower initial_difficulty"
+        )
     return changed
 
 

@@ -213,7 +213,7 @@ class ClusterState:
             return cls(str(values["network"]), seed, supervisor, nodes, faults, ahead_ms)
         except (KeyError, TypeError, ValueError) as error:
             raise BadConfiguration(
-                "this is not the state of a cluster", where=str(path), why=f"{type(error).__name__}: {error}"
+                "this file is not a cluster's state file", where=str(path), why=f"{type(error).__name__}: {error}"
             ) from None
 
 
@@ -241,7 +241,10 @@ def refuse_institution(directory: Path) -> None:
     if is_institution(directory):
         hint = "Its commands are listed by: p2pledger node --help"
         raise BadConfiguration(
-            "this is an institution, not a cluster", where=str(directory), hint=hint, code="no_cluster"
+            "this directory belongs to an institution, not to a local cluster",
+            where=str(directory),
+            hint=hint,
+            code="no_cluster",
         )
 
 

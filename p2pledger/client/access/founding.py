@@ -68,7 +68,7 @@ class Founding:
             value = head.get(name, None if name in ("name", "time_ms") else kind())
             fits = 0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()
             if type(value) is not kind or not fits:
-                wanted = "a text in one line" if kind is str else "a whole number that is not negative"
+                wanted = "a string of one line" if kind is str else "a whole number that is not negative"
                 raise BadConfiguration(f"{name} is missing" if value is None else f"{name} must be {wanted}")
         try:
             refuse_voted_only(parameters)
@@ -94,17 +94,17 @@ class Founding:
     def _check(self) -> None:
         for name, times in Counter(card.name for card in self.members).items():
             if times > 1:
-                raise BadConfiguration(f"{times} founders are called {name}")
+                raise BadConfiguration(f"{times} founders have the same name {name}")
         owners: dict[str, str] = {}
         for card in self.members:
             if not card.is_member:
-                hint = "Leave its card out: it joins the running network"
-                raise BadConfiguration(f"{card.name} has no role, so it is no founder", hint=hint)
+                hint = "Leave its card out: it can join after the network has started"
+                raise BadConfiguration(f"{card.name} has no role, so it cannot be a founder", hint=hint)
             things = [f"key {key}" for key in (card.member_key, card.node_key) if key]
             things += [f"register {code}" for code in card.registers]
             for thing in things + [f"address {card.address.replace('.:', ':')}"] * card.is_validator:
                 if thing in owners:
-                    raise BadConfiguration(f"{owners[thing]} and {card.name} both have the {thing}")
+                    raise BadConfiguration(f"{owners[thing]} and {card.name} have the same {thing}")
                 owners[thing] = card.name
         if not 0 < len(self.validators) <= 1_024:
             raise BadConfiguration(f"1 to 1,024 founders must be validators, not {len(self.validators)}")
@@ -116,7 +116,7 @@ class Founding:
         try:
             if values.get("schema") != _SCHEMA:
                 hint = "Write one with: p2pledger network genesis draft"
-                raise BadConfiguration("this is no founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
+                raise BadConfiguration("this is not a founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
             if not isinstance(values.get("parameters", {}), dict):
                 raise BadConfiguration("parameters must be a table: [parameters]")
             return cls.make(head, values.get("parameters", {}), cards_in(values, where))
@@ -175,7 +175,7 @@ class Founding:
             raise InvalidInput(f"{own.name} is not among the founders", hint=hint, code="not_a_founder")
         if found := list(_differences(asdict(listed), asdict(replace(own, weight=listed.weight)))):
             raise InvalidInput(
-                f"the founding file does not list {own.name} as its card does",
+                f"the entry for {own.name} in the founding file differs from its card",
                 why="; ".join(found),
                 hint="Have the file corrected, or change card.toml if you agree",
                 code="card_differs",
@@ -269,11 +269,11 @@ class Signature:
                 raise ValueError(f"its schema is not {_SIGNATURE_SCHEMA}")
             founder, text = (text_value(values.get(name), name) for name in ("founder", "founding"))
             if not founder.isprintable():
-                raise ValueError(f"{founder!r} is no name")
+                raise ValueError(f"{founder!r} is not a valid name")
             return cls(founder, text, dict(approvals_of(values.get("signatures"))))
         except ValueError as error:
             hint = "Each founder writes one with: p2pledger network genesis sign"
-            raise BadConfiguration("this is no signature file", where=str(path), why=str(error), hint=hint) from None
+            raise BadConfiguration("this is not a signature file", where=str(path), why=str(error), hint=hint) from None
 
 
 def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, bytes]:
@@ -293,7 +293,12 @@ def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, b
             more = [f"{len(found) - _MOST_NAMED} more"] if len(found) > _MOST_NAMED else []
             told.append(f"{', '.join(names)} signed a file in which {'; '.join(found[:_MOST_NAMED] + more)}")
         hint = "Agree on one file, and let those who signed another sign again"
-        raise P2PLedgerError("the founders disagree", why=" | ".join(told), hint=hint, code="founders_disagree")
+        raise P2PLedgerError(
+            "the founders have signed different founding files",
+            why=" | ".join(told),
+            hint=hint,
+            code="founders_disagree",
+        )
     keys = {card.name: (card.member_key, card.node_key) for card in founding.members}
     given = {one.founder for one in signatures}
     if strangers := sorted(given - keys.keys()):

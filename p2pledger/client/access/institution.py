@@ -92,7 +92,9 @@ class Institution:
             node_key=node.public_key.hex() if card.has_node else "",
         ).check()
         if card.registers and not card.is_member:
-            raise InvalidInput(f"{card.name} has no role, so it is no member and keeps no register", code="usage")
+            raise InvalidInput(
+                f"{card.name} has no role, so it is not a member and cannot keep a register", code="usage"
+            )
         folder = node_directory(directory, card.name)
         config = ServerConfig(folder, card.name, *host_and_port(listen or card.address or _LISTEN), **settings)
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
@@ -174,7 +176,7 @@ class Institution:
         genesis = self.network().genesis
         if load_node_genesis(self.folder).hash != genesis.hash:
             hint = "Write it again with: p2pledger node join NETWORK_FILE"
-            what = "the node's genesis is not that of the network file"
+            what = "the node's genesis differs from the one in the network file"
             raise BadConfiguration(what, where=str(self.folder), hint=hint)
         return genesis
 
@@ -213,7 +215,8 @@ class Institution:
                 hint = "Run 'p2pledger network restart accept' first, or get a newer file"
                 raise InvalidInput(what, hint=hint, code="wrong_genesis")
             raise InvalidInput(
-                f"{card.name} has joined network {own.network_id.hex()}, and this is {genesis.network_id.hex()}",
+                f"{card.name} has already joined network {own.network_id.hex()}, but the file is for network "
+                f"{genesis.network_id.hex()}",
                 hint="Each network needs a directory of its own: p2pledger node init",
                 code="wrong_network",
             )
@@ -222,7 +225,7 @@ class Institution:
         if network.founding is None and founders & {card.member_key, card.node_key}:
             what = f"this genesis names the keys of {card.name}, and comes without the founders' signatures"
             raise InvalidInput(
-                what, hint="Get the file of 'p2pledger network genesis assemble'", code="signature_missing"
+                what, hint="Get the file that 'p2pledger network genesis assemble' wrote", code="signature_missing"
             )
         is_first = not (self.directory / GENESIS_FILE).exists()
         if (
@@ -236,7 +239,7 @@ class Institution:
         for register in genesis.registers:
             if is_first and register.code in card.registers and register.depository != card.name:
                 hint = f"Choose another code in {self.directory / CARD_FILE}"
-                what = f"register {register.code} exists: the genesis gives it to {register.depository}"
+                what = f"register {register.code} exists already: the genesis assigns it to {register.depository}"
                 raise InvalidInput(what, hint=hint, code="register_exists")
         if card.has_node:
             has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None

@@ -99,10 +99,10 @@ class KeyFile:
             if isinstance(error, KeyError):
                 why = f"{error} is missing"
             elif isinstance(error, TypeError):
-                why = "it is not made of texts by name"
+                why = "its content is not an object with string values"
             raise BadConfiguration("this is not a key file", where=str(path), why=why, code="bad_key_file") from None
         if keypair.public_key != public_key:
-            raise BadConfiguration("the public key does not belong to the secret one", where=str(path))
+            raise BadConfiguration("the file's public key does not match its secret key", where=str(path))
         return cls(name, keypair)
 
 
@@ -114,7 +114,7 @@ def require_no_key(path: Path) -> None:
 
 def _exists(path: Path) -> InvalidInput:
     hint = "Keys are never overwritten: choose another name"
-    return InvalidInput(f"the key file {path} exists", hint=hint, code="key_exists")
+    return InvalidInput(f"the key file {path} exists already", hint=hint, code="key_exists")
 
 
 def key_path(folder: Path, name: str) -> Path:

@@ -120,7 +120,7 @@ def _submit_elsewhere(client: Client, name: str, places: Sequence[Place], keypai
     async def move() -> None:
         if not places:
             hint = "Send it as a member, to a validator"
-            raise InvalidInput(f"node {name} takes no submissions", hint=hint, code="read_only")
+            raise InvalidInput(f"node {name} does not accept transactions", hint=hint, code="read_only")
         client.before_submit = None
         await client.move(lambda: places, keypair)
 

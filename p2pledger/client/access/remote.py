@@ -257,7 +257,7 @@ def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -
     async def refuse() -> None:
         if is_observer():  # It may have become a validator.
             hint = "Name a validator, or no node"
-            raise InvalidInput(f"the observer {node} takes no submissions", hint=hint, code="read_only")
+            raise InvalidInput(f"the observer {node} does not accept transactions", hint=hint, code="read_only")
         client.before_submit = None
 
     if node and is_observer():

@@ -191,8 +191,8 @@ async def account_statement(
     """
     begins, ends = _day(first), _day(last) if last else None
     if ends is not None and ends < begins:
-        what = f"{day_text(ends)} is before {day_text(begins)}"
-        raise InvalidInput(what, hint="Name the first day first", code="bad_time")
+        what = f"the period's end {day_text(ends)} is before its start {day_text(begins)}"
+        raise InvalidInput(what, hint="Give the earlier date first", code="bad_time")
     names = await Ledger(client, ()).names()
     wanted = [asset_id(asset)] if asset else list(names.decimals)
     accounts: tuple[bytes, ...] = (subject,)

@@ -68,15 +68,17 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
         if refusal.code == "unknown_view" and await _are_first_terms(client, operation):
             return operation
         raise RequestFailed(
-            f"{operation_name(kind)} would reset the terms that it does not name",
-            why=refusal.what if refusal.code == "not_entitled" else "this node is too old to tell the present ones",
-            hint=f"Give {', '.join(omitted)} too, or ask a node that shows you the present terms",
+            f"{operation_name(kind)} would reset the terms that you did not give",
+            why=refusal.what
+            if refusal.code == "not_entitled"
+            else "the node's release is too old to report the current terms",
+            hint=f"Give {', '.join(omitted)} too, or ask a node that reports the current terms",
             code=refusal.code,
         ) from None
     if not present.operation:
         return operation
     if type(terms := decode_operation(present.operation)) is not kind:
-        raise PeerFault("the present terms are those of another operation", code="malformed")
+        raise PeerFault("the node returned the current terms of a different operation", code="malformed")
     return replace(operation, **{name: getattr(terms, name) for name in omitted})
 
 

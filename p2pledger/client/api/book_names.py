@@ -138,8 +138,10 @@ async def trading_order_named(client: Questions, names: Names, name: str | bytes
     if len(found) > 1:
         raise ambiguous(name, "trading orders", list(found.items()))
     if not found:
-        why = "no identifier that you may read begins so, and "
-        why += "no open order of the account has this reference" if account else "a reference needs its account"
+        why = "no identifier that you may read begins with this text, and "
+        why += (
+            "no open order of the account has this reference" if account else "a search by reference needs the account"
+        )
         hint = "'p2pledger book orders WHO' shows the open ones. Those that ended before yesterday need an index"
         raise InvalidInput(f"there is no trading order {name!r}", why=why, hint=hint, code="unknown_trading_order")
     return next(iter(found))

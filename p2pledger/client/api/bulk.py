@@ -74,7 +74,10 @@ class BulkCalls(LedgerBase):
         if failure := await _for_each(send, range(0, len(intents), _GROUP), _GROUPS_IN_FLIGHT):
             outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
-            hint = "Some may still settle. Repeat only items with 'once', on this ledger or with the same outbox"
+            hint = (
+                "Some may still settle. Repeat only items that have 'once', through this Ledger object or with the "
+                "same outbox"
+            )
             why = str(failure)
             if isinstance(failure, NotFinalInTime):  # Its own count is that of one group.
                 why = " | ".join(filter(None, (f"some were not final within {timeout_s:g} s", failure.why)))
@@ -91,8 +94,8 @@ def _parts(item: object) -> tuple[str, dict[str, Written], str]:
             fields = dict(given)
             if isinstance(once := fields.pop("once", ""), str):
                 return name, fields, once
-            raise InvalidInput(f"once is {repr(once)[:60]}", why="it must be a text", code="bad_arguments")
-    hint = "Write ('transfer', {'source': ..., 'once': 'T-17'}), where 'once' is an optional text"
+            raise InvalidInput(f"'once' is {repr(once)[:60]}", why="it must be a string", code="bad_arguments")
+    hint = "Write ('transfer', {'source': ..., 'once': 'T-17'}), where 'once' is an optional string"
     raise InvalidInput(f"{repr(item)[:60]} is not an operation with its fields", hint=hint, code="bad_arguments")
 
 

@@ -133,7 +133,9 @@ class Deliveries(Submissions):
         """Store signed transactions and the outcomes of ``once`` calls in this file, and load its contents."""
         if self.unfinished:
             hint = "Call it before the first transaction"
-            raise InvalidInput("there are unfinished transactions without an outbox", hint=hint, code="outbox_late")
+            raise InvalidInput(
+                "transactions that were sent without an outbox are still pending", hint=hint, code="outbox_late"
+            )
         self._outbox.close()
         self._outbox = Outbox(Path(path))
 
@@ -364,7 +366,7 @@ class Deliveries(Submissions):
 
     def _late(self, unfinished: Mapping[bytes, bytes], count: int, timeout_s: float) -> NotFinalInTime:
         subject = "the transaction was not" if count == 1 else f"not all {count:,} transactions were"
-        hint = "They may still become final: look before sending them again"
+        hint = "They may still become final: check before sending them again"
         late = NotFinalInTime(f"{subject} final within {timeout_s:g} s", why=self.why_late, hint=hint)
         late.unfinished = unfinished
         return late
@@ -490,7 +492,9 @@ class Deliveries(Submissions):
 
 def name_reused(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
-    return InvalidInput(f"{once!r} was signed for something else", hint=hint, code="name_reused")
+    return InvalidInput(
+        f"the idempotency key {once!r} was already used for a different transaction", hint=hint, code="name_reused"
+    )
 
 
 def _body(signed: bytes) -> Transaction:

@@ -103,14 +103,14 @@ class Draft:
         """Return the draft if it can still settle. Raises InvalidInput ``wrong_network`` or ``expired``."""
         body = self.transaction
         if body.network_id != network_id:
-            why = f"it is for network {body.network_id.hex()}, and this is {network_id.hex()}"
+            why = f"it is for network {body.network_id.hex()}, but this network is {network_id.hex()}"
             raise InvalidInput("the draft belongs to another network", why=why, code="wrong_network")
         if height >= body.valid_until:
-            why = f"it was valid until height {body.valid_until:,}, and this is {height:,}"
+            why = f"it was valid until height {body.valid_until:,}, and the current height is {height:,}"
             raise InvalidInput(
                 "the draft has expired",
                 why=why,
-                hint="Make a new one; one that is posted on the ledger has a deadline in hours",
+                hint="Make a new draft. A draft that is posted on the ledger can stay valid for hours",
                 code="expired",
             )
         return self
@@ -202,7 +202,7 @@ class Draft:
             asked = {key: Policy.decode(row.value()) for key, row in _rows(fields, "asked")}
             signatures = {key: row.binary("signature", 64) for key, row in _rows(fields, "signatures")}
             if list(signatures) != sorted(signatures) or next(iter(asked), b"") != transaction.fee_payer:
-                raise PeerFault("signatures or accounts are out of order", code="malformed")
+                raise PeerFault("the draft's signatures or accounts are not sorted", code="malformed")
             posted = _posted(fields) if has_posted else []
         except PeerFault as fault:
             raise InvalidInput("this draft cannot be read", why=str(fault), code=fault.code) from None
@@ -248,7 +248,7 @@ def require_shown(draft: Draft) -> None:
     """Raise InvalidInput ``unseen_draft`` if signers could not read everything that they would agree to."""
     for identifier, post, _ in agreed_drafts(draft):
         if post is None:
-            what = "this agrees to a posted draft without showing its content"
+            what = "this draft approves a posted draft, but does not include that draft's content"
             hint = f"Ask for the file of: p2pledger draft sign {identifier.hex()} WHO --draft FILE"
             raise InvalidInput(what, hint=hint, code="unseen_draft")
 
@@ -314,7 +314,7 @@ def _posted(fields: Fields) -> list[PostDraft]:
     found = fields.binaries("posted", most=_MOST)
     posted = [one for one in map(decode_operation, found) if isinstance(one, PostDraft)]
     if not 0 < len(posted) == len(found):
-        raise PeerFault("posted is not a list of post_draft operations", code="malformed")
+        raise PeerFault("field 'posted' is not a list of post_draft operations", code="malformed")
     return posted
 
 
@@ -323,7 +323,7 @@ def _rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
     rows = [Fields(row, what=name, count=2) for row in fields.array(name, most=_MOST)]
     keys = [row.binary("key", 32) for row in rows]
     if len(set(keys)) != len(keys):
-        raise PeerFault(f"{name} names one twice", code="malformed")
+        raise PeerFault(f"field {name} lists the same key twice", code="malformed")
     return list(zip(keys, rows, strict=True))
 
 

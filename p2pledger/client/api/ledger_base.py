@@ -336,7 +336,7 @@ class LedgerBase:
         """
         if confidential:
             if at != "":
-                raise InvalidInput("confidential holdings are known only for the present", code="usage")
+                raise InvalidInput("confidential holdings cannot be read at an earlier height", code="usage")
             lines = await self._answered((await self._wallet(who)).balances)
             return Holdings({asset_text(line.asset): amount_of(line.free, line.decimals) for line in lines})
 
@@ -431,7 +431,7 @@ def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written
         if name in fields and name in _OF_A_TRADE:
             continue
         what = f"there is no field {name!r}" if name in fields else f"field {name} is missing"
-        hint = f"It has {', '.join(_OF_A_TRADE)}"
+        hint = f"The fields are {', '.join(_OF_A_TRADE)}"
         raise InvalidInput(what, where=_TRADE, hint=hint, code="unknown_field" if name in fields else "missing_field")
     seller, buyer, security, quantity, price = (fields[name] for name in _OF_A_TRADE)
     amount, _, money = str(price).strip().rpartition(" ")
@@ -517,8 +517,8 @@ def no_signers(operations: Sequence[Operation] = ()) -> InvalidInput:
     from p2pledger.primitives.market.escrow import FulfilEscrow
 
     if operations and all(isinstance(each, FulfilEscrow) for each in operations):
-        hint = "As 'signers', name those of the escrow who sign. If it has none, name any account of yours"
-        return InvalidInput("nobody is named to sign the fulfilment", hint=hint, code="no_signers")
+        hint = "As 'signers', name the escrow's signers who sign. If the escrow has none, name any account of yours"
+        return InvalidInput("no signer is given for fulfilling the escrow", hint=hint, code="no_signers")
     hint = "Check the operation's identifiers and assets"
     if len(operations) == 1 and (grant := getattr(operations[0], "grant", "")):
         return InvalidInput(f"the share class has no grant {grant}", hint=hint, code="no_signers")

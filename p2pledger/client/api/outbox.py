@@ -123,14 +123,14 @@ class Outbox:
             os.ftruncate(file, self._end)
         except BlockingIOError:
             os.close(file)
-            hint = "Give each program an outbox of its own"
+            hint = "Give each process its own outbox"
             raise InvalidInput(
-                "another program uses this outbox", where=str(path), hint=hint, code="outbox_in_use"
+                "another process is using this outbox", where=str(path), hint=hint, code="outbox_in_use"
             ) from None
         except PeerFault as fault:
             os.close(file)
             raise BadConfiguration(
-                "this is not an outbox", where=str(path), why=str(fault), code="bad_outbox"
+                "this file is not an outbox", where=str(path), why=str(fault), code="bad_outbox"
             ) from None
         return file
 
@@ -141,7 +141,10 @@ class Outbox:
             while len(header := entries.read(_HEADER_BYTES)) == _HEADER_BYTES:
                 size_bytes = int.from_bytes(header, "big")
                 if size_bytes > _ENTRY_LIMIT_BYTES:
-                    raise PeerFault(f"an entry of {size_bytes} bytes at byte {whole_bytes}", code="too_large")
+                    raise PeerFault(
+                        f"the entry at byte {whole_bytes} states an invalid size of {size_bytes} bytes",
+                        code="too_large",
+                    )
                 if len(entry := entries.read(size_bytes)) < size_bytes:
                     break
                 self._take(decode(entry, limit_bytes=size_bytes, what="entry"))

@@ -23,7 +23,11 @@ class Refused(P2PLedgerError):
 
     def __init__(self, outcome: Outcome) -> None:
         reason = outcome.reason
-        hint = f"The same bytes may still settle until height {outcome.open_until}" if outcome.open_until else ""
+        hint = (
+            f"The same signed transaction may still settle until height {outcome.open_until}"
+            if outcome.open_until
+            else ""
+        )
         super().__init__(
             sentence_of(outcome.code).rstrip("."),
             where="" if outcome.operation == WHOLE_TRANSACTION else f"operation {outcome.operation + 1}",

@@ -130,7 +130,12 @@ class PostedDrafts:
             raise InvalidInput("a signed draft cannot be posted", why=why, hint="Make a new one", code="signed_draft")
         if len(operations) > MOST_DRAFT_OPERATIONS or sum(map(len, operations)) > MOST_DRAFT_BYTES:
             why = f"the limits are {MOST_DRAFT_OPERATIONS} operations and {MOST_DRAFT_BYTES:,} bytes"
-            raise InvalidInput("the draft is too large to post", why=why, hint="Pass its file on", code="too_large")
+            raise InvalidInput(
+                "the draft is too large to post",
+                why=why,
+                hint="Send the draft file to the signers instead",
+                code="too_large",
+            )
         lines, ledger_ms = await self._lines(by)
         for line in lines:
             if (
@@ -152,7 +157,7 @@ class PostedDrafts:
         if by in draft.line.signed:
             return ()
         if by not in draft.line.missing:
-            what = f"the draft does not ask {self.names.name_of(by) or by.hex()}"
+            what = f"the draft does not need a signature from {self.names.name_of(by) or by.hex()}"
             raise InvalidInput(what, why=f"missing: {', '.join(draft.missing) or 'nobody'}", code="stranger")
         if len(draft.missing) > 1:
             return (SignDraft(draft.id, by),)

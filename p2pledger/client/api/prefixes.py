@@ -30,4 +30,4 @@ def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) ->
     shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
     why = ", ".join(shown[:_MAX_NAMED]) + (", ..." if len(shown) > _MAX_NAMED else "")
     hint = "Give more digits" if is_prefix(text) else "Give the first digits of one identifier"
-    return InvalidInput(f"{text} names several {kinds}", why=why, hint=hint, code="ambiguous")
+    return InvalidInput(f"{text} matches several {kinds}", why=why, hint=hint, code="ambiguous")

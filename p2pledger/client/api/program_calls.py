@@ -143,7 +143,7 @@ def prepare_deployment(
     coder = Coder(compiled.interface, names, {}, now_ms)
     constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
     if "@" in str(name):
-        raise InvalidInput("a program's name has no @", hint="Give another name", code="bad_field")
+        raise InvalidInput("a program's name must not contain @", hint="Give another name", code="bad_field")
     scan = scan_deployment(compiled.bytecode)
     line = coder.interface.line_at(scan.missing.pc) if scan.missing else 0
     require_nothing_missing(scan, place_text(str(name), compiled.source, line) if line else "")
@@ -188,10 +188,10 @@ async def prepare_call(
     caller = account_of(names, who) if who else b""
     line = await program_named(client, names, program)
     if line.heir and not may_be_finished:
-        hint = "Its heir collects any units with 'p2pledger program sweep'"
+        hint = "The account named as its heir can collect any remaining units with 'p2pledger program sweep'"
         raise InvalidInput(f"program {line.program.hex()} has finished", hint=hint, code="program_finished")
     if not 0 < gas <= MAX_GAS:
-        raise InvalidInput(f"the gas limit is 1 to {MAX_GAS:,}", code="bad_field")
+        raise InvalidInput(f"the gas limit must be 1 to {MAX_GAS:,}", code="bad_field")
     opened = await open_program(client, names, line, now_ms, caller)
     files = line.program, program_name(line, names), opened.source, opened.coder
     if function is None:
@@ -213,7 +213,9 @@ async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
     operation, entry = prepared.operation, prepared.entry
     if not isinstance(operation, CallProgram) or entry is None or not entry.is_view:
         hint = "Call it, or trace it to see what it would do"
-        raise InvalidInput(f"{entry.name if entry else 'a wake-up'} is not a view", hint=hint, code="not_a_view")
+        raise InvalidInput(
+            f"{entry.name if entry else 'a wake-up'} is not a view (read-only) function", hint=hint, code="not_a_view"
+        )
     found = await viewed_read(client, operation.program, operation.by, operation.data, prepared.coder.now_ms)
     run = found.statement
     if run.status != "returned":
@@ -404,7 +406,7 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
         raise InvalidInput("the source is not published", hint="Give the source file", code="unknown_file")
     coder, differences, arguments = Coder(compiled.interface, names), [], None
     if not bytecode.startswith(compiled.bytecode):
-        differences.append(f"the deployed code is not what {COMPILER} makes of this source")
+        differences.append(f"the deployed code differs from the result of compiling this source with {COMPILER}")
     elif (arguments := coder.arguments(coder.interface.constructor, bytecode[len(compiled.bytecode) :])) is None:
         differences.append("the deployed code is followed by other bytes than the constructor's arguments")
     if source not in (b"", compiled.source):
@@ -412,6 +414,6 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
     if abi and interface_of(abi) not in map(interface_of, compiled.abis):
         differences.append("the published ABI has other functions, units or lines than this source")
     scan = scan_deployment(bytecode)
-    lacked = [f"the program needs {scan.missing.name}, which this machine lacks"] if scan.missing else []
+    lacked = [f"the program needs {scan.missing.name}, which the ledger does not support"] if scan.missing else []
     warnings = *known_faults(compiled.source), *compiled.unit_faults, *lacked, *_zeros_read(scan)
     return Verification(tuple(differences), arguments or {}, warnings)

@@ -70,7 +70,11 @@ async def runs_of(client: Questions, opened: OpenedProgram, caller: bytes, since
 async def traced_run(client: Questions, opened: OpenedProgram, name: str) -> Simulation:
     """Trace the past run whose ``id`` this is. Its payments are in the account's statement, not in the result."""
     if not (parts := re.fullmatch(r"([0-9]{1,18})\.([0-9]{1,9})", name)):
-        raise InvalidInput(f"{name!r} is not a run", hint="'p2pledger program calls' lists them", code="bad_field")
+        raise InvalidInput(
+            f"{name!r} does not identify a run of a program",
+            hint="'p2pledger program calls' lists them",
+            code="bad_field",
+        )
     program, wanted = opened.line.program, (int(parts[1]), int(parts[2]))
     async with (
         history_of(client, (await client.status()).final_height) as past,

@@ -17,7 +17,9 @@ __all__ = ["Failure", "Program", "ProgramFailed", "ProgramOutcome", "Run", "Simu
 
 _HINTS = {
     "allowance_exceeded": "Allow the program to take more, with --allow or allow=, such as '100.00 CNY@ICBC'",
-    "insufficient_free": "The caller lacks the units that the line takes, or the program those that it pays",
+    "insufficient_free": (
+        "The caller has too few free units for what the program takes, or the program too few for what it pays"
+    ),
     "out of gas": "Raise the gas limit, with --gas or gas=",
     "reverted at position": "The program gave no reason. Look for an assert without a message, an overflow, "
     "an unsigned result below zero, a division by zero or an index out of range",

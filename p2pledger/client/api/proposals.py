@@ -64,7 +64,7 @@ class ProposalFile:
     def decree(self, by: bytes, salt: bytes, names: Names) -> Decree:
         made = self.proposal(by, salt, names)
         if made.height or made.options[1:]:
-            raise InvalidInput("a decree has neither options nor a height", where=self.where, code=_CODE)
+            raise InvalidInput("a decree cannot have options or a height", where=self.where, code=_CODE)
         return Decree(by, salt, made.title, made.options[0].changes)
 
 
@@ -76,7 +76,7 @@ def _within(where: str, error: InvalidInput) -> InvalidInput:
 def _require_keys(table: Mapping[str, Any], known: Collection[str]) -> None:
     for key in table:
         if key not in known:
-            hint = meant(key, list(known)) or f"It has {', '.join(known)}"
+            hint = meant(key, list(known)) or f"The fields are {', '.join(known)}"
             raise InvalidInput(f"there is no field {key!r}", hint=hint, code=_CODE)
 
 
@@ -113,7 +113,7 @@ def _changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
 def _change(table: Mapping[str, Any], names: Names) -> Change:
     name = str(table.get("do", "")).strip().replace("-", "_")
     if name not in _KINDS:
-        what = f"{name!r} is not a known change" if name else "field do is missing"
+        what = f"{name!r} is not a known change" if name else "field 'do' is missing"
         raise InvalidInput(what, hint=meant(name, _KINDS) or f"It is one of {', '.join(_KINDS)}", code=_CODE)
     fields = {key: value for key, value in table.items() if key != "do"}
     change: Change = value_of(Record(name, _KINDS[name]), fields, names)
@@ -165,7 +165,7 @@ def ranking_of(text: str, options: Sequence[Option]) -> tuple[int, ...]:
         found = [NO_CHANGE] if plain == "no" else [at for at, name in enumerate(names) if name == word]
         found = found or [at for at, name in enumerate(names) if plain in (name.lower(), str(at))]
         if len(found) != 1 or found[0] in ranking:
-            hint = f"Vote abstain, or name the best of these first, each once: {visible(', '.join(names))}"
+            hint = f"Vote abstain, or rank these options, best first and each once: {visible(', '.join(names))}"
             raise InvalidInput(f"{text!r} is not a valid vote on this proposal", hint=hint, code="bad_vote")
         ranking += found
     return tuple(ranking)

@@ -82,7 +82,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
         hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
         why = f"no identifier that you may read begins with {text}"
         if kind == "contract":
-            why = f"none that you may read has the reference {text!r}, or an identifier with these first digits"
+            why = f"no contract that you may read has the reference {text!r}, or an identifier with these first digits"
             hint = hint or "'p2pledger contract list' shows references and identifiers"
         raise InvalidInput(f"there is no such {kind}", why=why, hint=hint, code=f"unknown_{kind}")
     return lines[0]
@@ -117,7 +117,7 @@ async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[Iden
         if refusal.code != "unknown_view":
             raise
         hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
-        what = f"a node of an earlier release cannot look up a {kind} by {digits}"
+        what = f"the node's release is too old to look up a {kind} by {digits}"
         raise InvalidInput(what, hint=hint, code="bad_field") from None
     past = [] if lines and is_whole(digits) else await past_identifiers(client, kind, digits)
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
@@ -299,13 +299,13 @@ async def instruction_named(
         near = await _nearest(client, text, party, by)
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
-            why="none has this reference, or an identifier with these first digits"
+            why="no instruction has this reference, or an identifier with these first digits"
             + ("" if retired is not None else _MAY_HAVE_RETIRED),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
     raise InvalidInput(
-        f"{text} names {len(lines)} instructions",
+        f"{text} matches {len(lines)} instructions",
         why=ambiguous(text, "instructions", senders).why,
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
@@ -322,7 +322,7 @@ async def _instructions_referenced(client: Questions, text: str, party: bytes, b
         if not (after := page.next):
             break
         if len(lines) >= _MAX_NAMESAKES:
-            what, hint = f"{text} names over {_MAX_NAMESAKES:,} instructions", "Give the identifier of one"
+            what, hint = f"{text} matches more than {_MAX_NAMESAKES:,} instructions", "Give the identifier of one"
             raise InvalidInput(what, hint=hint, code="unknown_instruction")
     return lines
 
@@ -383,7 +383,7 @@ async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
         newest = None
     if newest is None or (newest.reference, newest.settle_day) != (line.reference, line.settle_day):
         raise InvalidInput(
-            f"instruction {line.reference} has retired, and a later one has its identifier",
+            f"instruction {line.reference} was retired from the state, and a later instruction has the same identifier",
             hint=f"Read the ledger as it was then: --at {day_text(line.settle_day)}",
             code="identifier_used",
         )

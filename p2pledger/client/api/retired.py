@@ -56,7 +56,9 @@ async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
             try:
                 past = await open_index(client, Earlier)
             except (CannotConnect, NodeRefused) as error:
-                raise RequestFailed("no index answers", why=str(error), code="cannot_connect") from None
+                raise RequestFailed(
+                    "no node with a history index answers", why=str(error), code="cannot_connect"
+                ) from None
             while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
                 await trio.sleep(_PAUSE_S)
             past.of = await past.moment(reached)
@@ -87,7 +89,7 @@ async def retired_view(
             if error.code in UNKNOWN_RECORDS:
                 if refusal.code != "retired":
                     raise
-                what = "the record is finished and has retired from the state, and the index does not have it"
+                what = "the record is finished and was retired from the state, and the history index does not have it"
                 hint = "Ask a node whose index reaches further back (--node)"
                 raise RequestFailed(what, why=error.what, hint=hint, code="retired") from None
             refusal.why = error.what
@@ -109,7 +111,7 @@ async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> V
     except RequestFailed as error:
         if error.code not in NO_ANSWER:
             raise
-        what = f"the records that settled at height {height} may have retired"
+        what = f"the records that settled at height {height} may have been retired from the state"
         raise RequestFailed(what, why=error.what, hint="Ask a node with an index", code="retired") from None
 
 

@@ -88,7 +88,9 @@ class SharedReads(Questions):
         try:
             keys = [encode(query) for query in queries]
         except (TypeError, ValueError) as error:
-            raise InvalidInput("the request does not fit one message", why=str(error), code="bad_arguments") from None
+            raise InvalidInput(
+                "the request is too large for one message", why=str(error), code="bad_arguments"
+            ) from None
         if (ahead := _ahead.get()) is None or ahead.client is not self:
             ahead = ReadAhead(self)
         answers = ahead.answers if trio.current_time() < ahead.until_s else {}

@@ -48,4 +48,4 @@ def held_keys(party: PartyAnswer, by_public: Mapping[bytes, Keypair], name: str)
         hint = f"See: p2pledger account recovery show {name}"
         raise InvalidInput(f"the guardians of {name} have suspended its keys", hint=hint, code="suspended")
     hint = "Add its keys, or make a draft for it to sign"
-    raise InvalidInput(f"{name} has to sign, and its keys are not here", hint=hint, code="no_key")
+    raise InvalidInput(f"{name} has to sign, but its keys are not available here", hint=hint, code="no_key")

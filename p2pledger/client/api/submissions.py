@@ -116,7 +116,8 @@ class _Stream(ABC, Generic[_T]):
         except trio.EndOfChannel:
             if self._overflowed:
                 raise P2PLedgerError(
-                    f"more than {_BACKLOG} settlements were waiting", code="settlements_overflow"
+                    f"the subscriber fell behind: more than {_BACKLOG} settlements were waiting to be read",
+                    code="settlements_overflow",
                 ) from None
             raise self._client.lost() from None
         except trio.ClosedResourceError:
@@ -178,7 +179,7 @@ class Submissions(SharedReads):
         for question, group in zip(questions, groups, strict=True):
             answer = await self._watched(question)
             if not isinstance(answer, Submitted) or len(answer.codes) != len(group):
-                raise self._broken("a submission was answered with something else")
+                raise self._broken("the node replied to a submission with an unexpected message")
             codes += answer.codes
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
         return Submission(tuple(codes), retry_after_ms)

@@ -45,10 +45,17 @@ async def require_secret_due(client: Questions, names: Names, fields: Mapping[st
         line = await _offering(client, fields["offering"])
         if line.secret_due_from != account_of(names, fields["by"]):
             due = line.secret_due_from and (names.name_of(line.secret_due_from) or line.secret_due_from.hex())
-            why = f"{due} reveals next" if due else f"the offering is {line.status}"
+            why = f"it is the turn of {due} to reveal a secret" if due else f"the offering is {line.status}"
             hint = "'p2pledger party tasks' shows when it is due"
-            raise InvalidInput("the secret is not due, and was not sent", why=why, hint=hint, code="wrong_time")
+            raise InvalidInput(
+                "this party's secret is not due to be revealed, so it was not sent",
+                why=why,
+                hint=hint,
+                code="wrong_time",
+            )
         secret = fields.get("secret") and field_value(Reference("secret"), fields["secret"], Names())
         if secret and sha256(secret).digest() != line.secret_hash:
             why = f"the offering expects the secret whose hash is {line.secret_hash.hex()}"
-            raise InvalidInput("this is another secret, and it was not sent", why=why, code="wrong_secret")
+            raise InvalidInput(
+                "this secret does not match the offering's hash, so it was not sent", why=why, code="wrong_secret"
+            )

@@ -196,7 +196,7 @@ def order_terms(price: object, market: bool, time_in_force: str, **others: objec
     if price in (None, "") and not market:
         raise InvalidInput("the order has no price", hint="Give its limit, or make it a market order", code="usage")
     if market and time_in_force.lower() not in ("", "ioc", "fok"):
-        raise InvalidInput("a market order never rests in the book", hint="It is ioc or fok", code="usage")
+        raise InvalidInput("a market order never rests in the book", hint="Use time in force ioc or fok", code="usage")
     terms = {"price": "0", "time_in_force": "ioc"} if market else {}
     return terms | _given(price, time_in_force=time_in_force, **others)
 
@@ -208,13 +208,13 @@ def replacement_terms(
     changes = _given(price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference)
     if not order or not changes:
         hint = "Name the order, and a new quantity, price, time in force, expiry or reference"
-        raise InvalidInput("there is nothing to replace", hint=hint, code="usage")
+        raise InvalidInput("the replacement changes nothing in the order", hint=hint, code="usage")
     return changes | _given(None, replaces=order, by=by)
 
 
 def _given(price: object, **others: object) -> dict[str, Any]:
     if price not in (None, "") and not any(digit.isdecimal() and int(digit) for digit in str(price)):
-        raise InvalidInput(f"{price!r} is no price above zero", where="price", code="bad_field")
+        raise InvalidInput(f"{price!r} is not a price above zero", where="price", code="bad_field")
     return {name: value for name, value in {"price": price, **others}.items() if value not in (None, "")}
 
 
@@ -253,7 +253,7 @@ class TradingCalls(LedgerBase):
             return depth_of((await self.client.book(identifier, levels=levels)).statement, names)
 
         if levels > MAX_LEVELS:
-            raise InvalidInput(f"a depth has at most {MAX_LEVELS:,} levels", code="usage")
+            raise InvalidInput(f"a book's depth can be read for at most {MAX_LEVELS:,} levels", code="usage")
         return await self._answered(lambda: self._with_names(ask))
 
     @checked
@@ -362,7 +362,7 @@ class TradingCalls(LedgerBase):
         refusal stops no other cancellation. An order that ends meanwhile is left out, and a replacement is followed.
         """
         if side.lower() not in ("", "buy", "sell"):
-            raise InvalidInput(f"{side!r} is no side", where="side", hint="Write buy or sell", code="bad_field")
+            raise InvalidInput(f"{side!r} is not a side", where="side", hint="Write buy or sell", code="bad_field")
         outcomes: dict[str, Outcome] = {}
         names = await self._names_with(who, fresh=True)
         signer = await self._account(by, names) if by else b""

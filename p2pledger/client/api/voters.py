@@ -47,7 +47,9 @@ async def with_voter(client: Questions, names: Names, operation: str, fields: di
     chosen = {each for each in found if each[:2] == named} or found
     if len(chosen) > 1:
         hint = "Give the asset, the holder or the omnibus account, which 'p2pledger company ballot ballots' lists"
-        raise InvalidInput("there are votes in several classes or accounts", hint=hint, code="ambiguous")
+        raise InvalidInput(
+            "the voter has votes in several share classes or accounts, and none is chosen", hint=hint, code="ambiguous"
+        )
     if len(found) > 1:
         names.say("This is one of several holdings that vote separately: see 'p2pledger company ballot ballots'")
     if chosen:

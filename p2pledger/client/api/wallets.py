@@ -75,4 +75,4 @@ async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_
             nursery.start_soon(side, wallet, nursery.cancel_scope)
     if outcomes:
         return outcomes[0]
-    raise errors[0] if errors else InvalidInput("the keys of neither party are here", code="no_key")
+    raise errors[0] if errors else InvalidInput("neither party's keys are available here", code="no_key")

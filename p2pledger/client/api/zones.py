@@ -110,7 +110,7 @@ def zone_named(name: str) -> ZoneInfo:
     near = cities or get_close_matches(asked, sorted(known), 1)
     hint = f"Did you mean {near[0]}?" if near else "Zones are named after cities, such as Europe/Berlin, Asia/Shanghai"
     raise InvalidInput(
-        f"there is no zone {asked[:80]!r}",
+        f"there is no time zone {asked[:80]!r}",
         hint=hint,
         code="unknown_zone",
     )
@@ -136,7 +136,7 @@ def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tu
     for name in ("utc_offset", "offset_changes"):
         if name in given:
             raise InvalidInput(
-                f"zone and {name} say the same thing twice", where=ZONED, hint="Leave one away", code="bad_field"
+                f"zone and {name} cannot both be given", where=ZONED, hint="Leave one out", code="bad_field"
             )
     found = offsets_of(str(given.pop("zone")), since_ms)
     given["utc_offset"] = offset_text(found.utc_offset)

@@ -99,7 +99,7 @@ async def open_channel(
     except SignerFailed:
         raise
     except (P2PLedgerError, UnicodeError) as error:
-        why = (error.why or error.what) if isinstance(error, P2PLedgerError) else "the host's name is invalid"
+        why = (error.why or error.what) if isinstance(error, P2PLedgerError) else "the host name is invalid"
         raise KeeperDown("the keeper's service does not answer", where=address, why=why, hint=hint) from None
     async with received(session) as payloads:
         yield Channel(session, payloads)

@@ -36,7 +36,9 @@ def prove_leg(
     units. Raises InvalidInput ``bad_leg``, ``unbalanced_leg`` or ``bad_key``.
     """
     if len(inputs) > MAX_INPUTS or len(outputs) != 2:
-        raise InvalidInput(f"a leg spends at most {MAX_INPUTS} notes and makes two", code="bad_leg")
+        raise InvalidInput(
+            f"a confidential leg must spend at most {MAX_INPUTS} notes and create exactly two", code="bad_leg"
+        )
     first, second = (note.secret for note in outputs)
     if first == second or {first, second} & {note.secret for note in inputs.values()}:
         raise InvalidInput("each new note needs a secret of its own", code="bad_leg")
@@ -45,7 +47,9 @@ def prove_leg(
         sum(note.amount for note in outputs) + leaving,
     )
     if spent != made:
-        raise InvalidInput(f"the leg takes {spent} units and gives {made}", code="unbalanced_leg")
+        raise InvalidInput(
+            f"the leg does not balance: it spends {spent} units and creates {made}", code="unbalanced_leg"
+        )
     notes = tuple(seal(contents, keys) for contents in outputs)
     readers = (keys.regulator_key, keys.keeper_key)
     validity_proofs = tuple(

@@ -104,7 +104,7 @@ def new_ticket(seed: bytes, account: bytes, salt: bytes = b"") -> SignedTicket:
     """Return an unsigned ticket of a wallet. A chosen ``salt`` has 32 bytes and must be as secret as a random one."""
     salt = salt or secrets.token_bytes(32)
     if len(salt) != 32:
-        raise ValueError(f"the salt of a ticket has 32 bytes, not {len(salt)}")
+        raise ValueError(f"the salt of a ticket must have 32 bytes, not {len(salt)}")
     reader = bindings.crypto_scalarmult_base(_reader_secret(seed))
     return SignedTicket(account, _one_time(seed, account, salt).public_key, salt, reader)
 
@@ -142,7 +142,7 @@ class Contents:
     def new(cls, ticket: SignedTicket, amount: int) -> Contents:
         """Return the contents of a new note. Raises InvalidInput ``bad_amount`` outside 0 to 2^64 - 1."""
         if not 0 <= amount < 1 << 2 * HALF_BITS:
-            raise InvalidInput(f"a note holds 0 to 2^64 - 1 units, not {amount}", code="bad_amount")
+            raise InvalidInput(f"a note must hold 0 to 2^64 - 1 units, not {amount}", code="bad_amount")
         return cls(ticket, amount, secrets.token_bytes(32))
 
     @classmethod
@@ -308,7 +308,7 @@ def decrypt_amount(note: NewNote, key: ViewingKey, keys: PoolKeys | NoteLeg) -> 
     at = _handle_at(key.public, keys)
     low, high = (key.decrypt(half[:32] + half[at : at + 32]) for half in (note.low, note.high))
     if low is None or high is None:
-        raise InvalidInput("the note holds no amount in range", code="bad_note")
+        raise InvalidInput("the note does not decrypt to a valid amount", code="bad_note")
     return high << HALF_BITS | low
 
 
@@ -322,7 +322,9 @@ def prove_amount(note: NewNote, amount: int, key: ViewingKey, keys: PoolKeys | N
     """Prove a note's amount with a viewing key (96 bytes). Raises InvalidInput ``wrong_key`` or ``bad_amount``."""
     statement = zero_statement(note, amount, key.public, keys)
     if statement[64:] == bytes(32):
-        raise InvalidInput("the note's blinder is zero, so its amount is public and has no proof", code="bad_note")
+        raise InvalidInput(
+            "the note's blinding factor is zero, so its amount is public and has no proof", code="bad_note"
+        )
     proof = key.prove_zero(statement[32:])
     if core.verify_proofs([(core.ProofKind.ZERO, statement + proof)]) != b"\1":
         raise InvalidInput(f"the note does not hold {amount} units", code="bad_amount")

@@ -136,7 +136,7 @@ class OpeningFile:
         """Decode an opening file. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         fields = Fields(decode(data, limit_bytes=MAX_FINALITY_BYTES, what=_KIND), what=_KIND, count=8, version=1)
         if fields.text("kind", most=16) != _KIND:
-            raise PeerFault("the file is no opening", code="malformed")
+            raise PeerFault("the file is not an opening (a disclosure of a confidential transaction)", code="malformed")
         return cls(
             fields.binary("genesis"),
             tuple(map(Turn.of, fields.array("turns", most=_MAX_ITEMS))),
@@ -248,7 +248,7 @@ def _settled(file: OpeningFile, part: Settlement, trusted: Trusted) -> tuple[Tra
     transaction = _transaction(part.body)
     header = Header.of(decode(part.header, limit_bytes=len(part.header), what="header"))
     if header.id != finality.header.parent:
-        raise PeerFault("the transaction's block is not the parent of the final one", code="broken_chain")
+        raise PeerFault("the transaction's block is not the parent of the certified block", code="broken_chain")
     root, receipt = finality.header.parent_receipts_root, Receipt(transaction.id, Reason.OK.value).encode()
     if part.index >= part.count or not core.merkle_verify(root, receipt, part.index, part.count, part.path):
         raise PeerFault(f"no receipt shows that the transaction settled at height {header.height}", code="not_settled")
@@ -306,7 +306,7 @@ def _opened(disclosure: Disclosure, note: NewNote, leg: NoteLeg, facts: _Facts) 
     ticket = SignedTicket.decode(disclosure.ticket)
     signers = ticket.signers(facts.network_id)
     if (ticket.key, ticket.digest) != (note.key, note.ticket) or len(signers) < len(ticket.approvals):
-        raise PeerFault(f"the ticket of note {name} is another one, or has a wrong signature", code="bad_ticket")
+        raise PeerFault(f"the ticket does not belong to note {name}, or has a wrong signature", code="bad_ticket")
     account = ticket.account
     return OpenedNote(disclosure.note, amount, account, facts.party_of(account), facts.is_signed(account, signers))
 

@@ -50,7 +50,9 @@ async def read_register(
     """Return all unspent notes of a pool. Raises InvalidInput ``not_entitled`` or ``no_key``."""
     pool, policy = pool_of((await all_pools(client))[1], asset), Policy.decode((await client.party(reader)).policy)
     if reader not in (pool.keeper, pool.regulator):
-        raise InvalidInput(f"only its keeper and regulator read the pool of {asset_text(asset)}", code="not_entitled")
+        raise InvalidInput(
+            f"only its keeper and regulator can read the pool of {asset_text(asset)}", code="not_entitled"
+        )
     signing_keys(policy, keypairs, reader)
     seeds = local_seeds(policy, keypairs, client.genesis.network_id).values()
     keys: dict[bytes, ViewingKey | None] = {}
@@ -89,7 +91,7 @@ def seizures(
         line, ticket, spared = entry.line, entry.ticket, max(0, entry.amount - left)
         if left and entry.amount and entry.key is not None and (ticket is not None or not spared):
             if spared and line.frozen_by:
-                what = "the rest of a frozen note would go to its owner as free units"
+                what = "taking part of a frozen note would return the rest to its owner as free units"
                 hint = "Take whole notes, or release them first"
                 raise InvalidInput(what, where=f"note {line.id.hex()}", hint=hint, code="frozen_rest")
             proof = prove_amount(line.note, entry.amount, entry.key, line.keys)
@@ -98,5 +100,5 @@ def seizures(
             orders.append(SeizeNote(*seized, spared, account, salt))
             left -= entry.amount - spared
     if left or not orders:
-        raise InvalidInput("the notes hold less than is to be taken", code="insufficient_notes")
+        raise InvalidInput("the notes hold fewer units than the order is to take", code="insufficient_notes")
     return orders

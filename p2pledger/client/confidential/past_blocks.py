@@ -144,7 +144,7 @@ class PastBlocks:
                 if (answer := await kept_block(self._client, height)) is None:
                     return None
                 if not answer.codes and Block.decode(answer.block).digests:
-                    what = "an opening needs whole blocks, and this closed network shows them only to some"
+                    what = "an opening needs whole blocks, which this closed network does not let you read"
                     hint = "Ask the regulator, or read with a validator's node key"
                     raise InvalidInput(what, hint=hint, code="not_entitled")
                 ended = await transactions_of(self._client, self._client.genesis, answer)

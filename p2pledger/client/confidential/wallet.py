@@ -290,7 +290,7 @@ class Wallet:
                     why = why if error.code == "repeat" else error.what
                 is_first = False
                 await trio.sleep(_PAUSE_S)
-        hint = f"Repeat it with the reference {once}: it is never made twice" if once else ""
+        hint = f"Repeat it with the reference {once}, which prevents it from being executed twice" if once else ""
         raise TimedOut(f"no outcome within {timeout_s:g} s", why=why, hint=hint)
 
     @asynccontextmanager
@@ -348,7 +348,7 @@ class Wallet:
                 attempt.signed[:] = [inputs for inputs in attempt.signed if inputs <= unspent.keys()]
             if any(not inputs <= notes.keys() for inputs in attempt.signed):
                 raise KeeperRefused(
-                    "the keeper and the ledger disagree about an earlier attempt", code="attempt_pending"
+                    "the keeper and the ledger disagree about the outcome of an earlier attempt", code="attempt_pending"
                 )
         required = dict.fromkeys((*(note for inputs in attempt.signed for note in inputs), *position.required))
         chosen = select_notes(amounts, amount, list(required))
@@ -358,8 +358,12 @@ class Wallet:
         available = sum(amounts.values()) + position.unlisted_units
         if available < amount or len(amounts) <= len(chosen):
             what = f"the notes hold {amount_text(available, pool.decimals)} {asset_text(pool.asset)}"
-            why = "others are frozen" if len(listed) < len(position.notes) else ""
-            why = "others belong to a key that is not here, and can be withdrawn" if len(notes) < len(listed) else why
+            why = "other notes are frozen" if len(listed) < len(position.notes) else ""
+            why = (
+                "other notes belong to a key that is not here, and can be withdrawn"
+                if len(notes) < len(listed)
+                else why
+            )
             hint = "" if why else "Add units with: p2pledger confidential enter"
             raise InvalidInput(f"{what}, which is too little", why=why, hint=hint, code="insufficient_notes")
         attempt.inputs, attempt.marker = {note: notes[note] for note in chosen}, secrets.token_bytes(32)
@@ -368,7 +372,7 @@ class Wallet:
         outcome = await self._settle(attempt, merge)
         if outcome.reason is not Reason.UNKNOWN_NOTE:
             outcome.check()
-        raise KeeperRefused("the notes have been merged", code="repeat")
+        raise KeeperRefused("the wallet's notes had to be merged first, so the request must be repeated", code="repeat")
 
     async def _leg(
         self, attempt: _Attempt, ticket: SignedTicket, amount: int, *, entering: int = 0, leaving: int = 0
@@ -465,7 +469,7 @@ class Wallet:
                     if contents is not None and (contents.ticket, contents.amount) == (ticket, amount):
                         check_note(note, contents, pool.keys)
                         return
-        raise PeerFault("the other leg does not pay what was agreed, so nothing was signed", code="bad_trade")
+        raise PeerFault("the counterparty's leg does not pay what was agreed, so nothing was signed", code="bad_trade")
 
 
 def _require_amounts(*amounts: int) -> None:

@@ -70,7 +70,9 @@ class LightClient:
                     break
             else:
                 if final:
-                    raise RequestFailed("the node has no finalisation of its newest blocks yet", code="not_ready")
+                    raise RequestFailed(
+                        "the node has no finality certificate for its newest blocks yet", code="not_ready"
+                    )
             self._require_current(final)
             return self.newest
 
@@ -136,7 +138,7 @@ class LightClient:
     def _see(self, header: Header) -> None:
         if header.height == self.newest.height and header.id != self.newest.id:
             raise PeerFault(
-                f"two blocks are certified at height {header.height}",
+                f"two different blocks are certified at height {header.height}",
                 why=f"{self.newest.id.hex()} was seen earlier, and {header.id.hex()} was received now",
                 code="finality_violated",
             )

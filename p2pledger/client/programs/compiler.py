@@ -249,7 +249,7 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
     for group in filter(str.strip, declared.split(";")):
         names, _, unit = (each.strip() for each in group.partition(":"))
         if not unit:
-            faults.append(f"@custom:units has groups such as 'amount, fee: money;', not {group.strip()!r}")
+            faults.append(f"@custom:units expects groups such as 'amount, fee: money;', not {group.strip()!r}")
         for name in (each.strip().removesuffix("_") for each in names.split(",")):
             if units.get(name, unit) != unit:
                 faults.append(f"@custom:units gives {name} two units")
@@ -268,7 +268,10 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
                 unused.discard(name)
                 place = f"{name} in {entry.get('name', '__init__')}"
                 if unit not in (*SCALED_UNITS, *assets) and not _ASSET.fullmatch(unit):
-                    why = f"{unit} is not price, rate, time, an asset, a bytes16 beside it or a public bytes16"
+                    why = (
+                        f"{unit} is not one of: price, rate, time, an asset, or the name of a bytes16 parameter or "
+                        "public variable"
+                    )
                     faults.append(f"{place} has no unit: {why}")
                     continue
                 if parameter.get("internalType") == "decimal" and unit not in ("price", "rate"):
@@ -278,7 +281,7 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
                     faults.append(f"{place} is a flag, which has no unit")
                 parameter["unit"] = unit
     if unused:
-        faults.append(f"@custom:units names {min(unused)}, which is no number in a function or an event")
+        faults.append(f"@custom:units names {min(unused)}, which is not a numeric parameter of a function or an event")
     return faults
 
 

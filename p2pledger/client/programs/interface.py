@@ -182,12 +182,12 @@ def _end_of(parameters: Sequence[Parameter], data: bytes, start: int) -> int:
     for each in parameters:
         if not each.size:
             if start + int.from_bytes(data[head : head + 32], "big") != tail or tail >= len(data):
-                raise ValueError("a part is out of place")
+                raise ValueError("an offset in the ABI-encoded data is not valid")
             count = each.length
             if not each.members and not count:
                 count, tail = int.from_bytes(data[tail : tail + 32], "big"), tail + 32
             if each.item is not None and 32 * count > len(data) - tail:
-                raise ValueError("a list is longer than the data")
+                raise ValueError("a list's length exceeds the ABI-encoded data")
             parts = each.members if each.item is None else (each.item,) * count
             tail = _end_of(parts, data, tail) if parts else tail + count + -count % 32
         head += each.size or 32
@@ -212,7 +212,7 @@ def _parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...
     if len({name.removesuffix("_") for name in names}) == len(names):
         names = [name.removesuffix("_") or name for name in names]
     elif len(set(names)) < len(names):
-        raise ValueError("two parameters have one name")
+        raise ValueError("two parameters have the same name")
     return tuple(_parameter(name, each["type"], each, depth) for name, each in zip(names, given, strict=True))
 
 
@@ -253,5 +253,5 @@ def _matching(pattern: re.Pattern[str], text: str) -> str:
 
 def _lines(given: list[int]) -> tuple[int, ...]:
     if len(given) % 2 or not all(type(each) is int and 0 <= each < 2**32 for each in given):
-        raise ValueError("the lines are not pairs of numbers")
+        raise ValueError("the table of source lines is not a list of pairs of numbers")
     return tuple(given)

@@ -135,7 +135,7 @@ class Coder:
             raise min(errors)[-1]
         if len(signatures := sorted({entry.signature for entry, _ in fitting})) > 1:
             hint = f"Name one: {' or '.join(signatures)}"
-            raise InvalidInput(f"the arguments fit several functions {function}", hint=hint, code="ambiguous")
+            raise InvalidInput(f"the arguments match several functions named {function}", hint=hint, code="ambiguous")
         return fitting[0]
 
     def arguments(self, entry: Entry, data: bytes) -> dict[str, Any] | None:
@@ -222,7 +222,9 @@ class Coder:
                 raise InvalidInput(f"it takes {len(known)} values, not {len(given)}", code="bad_field")
             given = dict(zip(known, given, strict=False))
         for name in (each for each in given if each not in known):
-            raise InvalidInput(f"there is no {name!r}", hint=suggestion(str(name), known), code="unknown_field")
+            raise InvalidInput(
+                f"there is no parameter or field {name!r}", hint=suggestion(str(name), known), code="unknown_field"
+            )
         if missing := [name for name in known if name not in given]:
             raise InvalidInput(f"missing: {', '.join(missing)}", code="missing_field")
         assets = [each for each in parameters if each.type == "bytes16"]
@@ -266,7 +268,7 @@ class Coder:
             given = known_asset(given, self.names)
         size = ADDRESS_BYTES if kind == "address" else int(kind[5:] or 0)
         if not isinstance(given, bytes) or size not in (0, len(given)):
-            raise ValueError(f"it is {size or 'any number of'} bytes, written as 0x and hexadecimal digits")
+            raise ValueError(f"it must be {size or 'any number of'} bytes, written as 0x and hexadecimal digits")
         if 0 < parameter.limit < len(given):
             raise ValueError(f"it has {len(given):,} bytes, and the program takes at most {parameter.limit:,}")
         return given
@@ -284,13 +286,15 @@ class Coder:
         text = f"{given:f}" if isinstance(given, Decimal) else str(given)
         if unit == "rate" and not isinstance(given, Decimal):
             if not text.endswith("%"):
-                raise ValueError("a rate ends in %")
+                raise ValueError("a rate must end in %")
             return _scaled(text[:-1], _places(parameter), shift=2)
         if unit in ("", *SCALED_UNITS):
             return _scaled(text, _places(parameter))
         asset = self._asset(unit)
         if asset not in self.names.decimals:
-            raise InvalidInput(f"the amount is of {unit}, which names no known asset", code="unknown_asset")
+            raise InvalidInput(
+                f"the amount's asset is given by {unit}, which does not name a known asset", code="unknown_asset"
+            )
         name, decimals = asset_text(asset), self.names.decimals[asset]
         if isinstance(given, Amount) and given.asset not in ("", name):
             raise ValueError(f"it is an amount of {given.asset}, not of {name}")
@@ -388,7 +392,7 @@ def _items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
         raise ValueError("a comma may separate thousands or items; put a space after each comma between items")
     items = _parts(given, "," if is_flat else ";")
     if not isinstance(items, list | tuple) or array.length not in (0, len(items)):
-        raise ValueError(f"it is a list of {array.length or 'any number of'} items")
+        raise ValueError(f"it must be a list of {array.length or 'any number of'} items")
     if 0 < array.limit < len(items):
         raise ValueError(f"it has {len(items):,} items, and the program takes at most {array.limit:,}")
     return items
@@ -427,7 +431,7 @@ def _bits(flags: tuple[str, ...], given: Any) -> int:
     if isinstance(given, list | tuple | Set) and all(each in flags for each in given):
         return sum(1 << bit for bit, name in enumerate(flags) if name in given)
     if isinstance(given, bool) or not isinstance(given, int) or given >> len(flags):
-        raise ValueError(f"it is any of {', '.join(flags)}, joined by |")
+        raise ValueError(f"it must be one or more of {', '.join(flags)}, joined by |")
     return int(given)
 
 

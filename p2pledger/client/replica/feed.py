@@ -107,7 +107,9 @@ class Feed:
     ) -> None:
         name = channel.encode(errors="replace")
         if not 1 <= len(name) <= MAX_NAME_BYTES or b"\0" in name:
-            raise InvalidInput(f"a channel's name has 1 to {MAX_NAME_BYTES} bytes, none of them zero", code="bad_field")
+            raise InvalidInput(
+                f"a channel's name must have 1 to {MAX_NAME_BYTES} bytes, none of them zero", code="bad_field"
+            )
         self._client, self._light, self._channel, self._subject = client, light, channel, owner + name
         self._trusted = trusted
         self._cursor, self._next = cursor, (cursor.height, cursor.skip)
@@ -236,7 +238,7 @@ class Feed:
                     failure.where = f"channel {self._channel}"
                     raise failure
                 await trio.sleep(_PAUSE_S)
-        raise TimedOut(f"node {node.node.name} is silent or not current")
+        raise TimedOut(f"node {node.node.name} does not answer or is not up to date")
 
     async def _certified_row(self, node: Client, answer: LogAnswer) -> tuple[int, ChannelRow]:
         """Return the channel's certified row, after the last height for which it holds. Raises PeerFault."""
@@ -286,10 +288,10 @@ class Feed:
             if not is_current and is_allowed():  # Without a quorum, the newest block stays uncertified.
                 min_height = self._height
             if not is_current and (row.count <= cursor.position or height < min_height):
-                raise P2PLedgerError(f"node {node.node.name} is not current", code="stale")
+                raise P2PLedgerError(f"node {node.node.name} is not up to date", code="stale")
             if height >= min_height:
                 break
-            self.trouble = f"node {node.node.name} is behind height {min_height:,}"
+            self.trouble = f"node {node.node.name} has not reached height {min_height:,}"
             self._behind_since = min(self._behind_since, trio.current_time())
             if trio.current_time() - self._behind_since > MAX_LAG_S:
                 if height < start_height:

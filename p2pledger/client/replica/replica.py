@@ -149,7 +149,7 @@ class Replica(Generic[MachineT]):
         or TimedOut if the entry may still be applied.
         """
         if type(data) is not bytes or len(data) > MAX_DATA_BYTES:
-            raise InvalidInput(f"an entry must be bytes, at most {MAX_DATA_BYTES:,} of them", code="bad_field")
+            raise InvalidInput(f"an entry must be a bytes object of at most {MAX_DATA_BYTES:,} bytes", code="bad_field")
         _require_type("once", once, str, "a string")
         _require_type("pay", pay, Payment | None, "a Payment(target, asset, amount)")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
@@ -203,7 +203,9 @@ class Replica(Generic[MachineT]):
     def _require_author(self) -> None:
         self._require_running()
         if not self._link.author:
-            raise InvalidInput("this replica only follows", hint="Start it with by, to append entries", code="usage")
+            raise InvalidInput(
+                "this replica is read-only", hint="To append entries, start it with the argument 'by'", code="usage"
+            )
 
     @contextmanager
     def _within(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:

@@ -152,7 +152,7 @@ class ReplicaState:
         if 2 * votes > len(witnesses):
             raise Diverged(
                 f"this replica's state at position {position:,} differs from that of the others",
-                why=f"{votes} of {len(witnesses)} witnesses agree on another",
+                why=f"{votes} of {len(witnesses)} witnesses agree on a different state",
                 hint="Make the state machine deterministic, and start the replica with an empty directory",
             )
 
@@ -185,7 +185,7 @@ class ReplicaState:
     def _opened(self, exported: bytes) -> tuple[Any, Any]:
         body = exported[:-32]
         if sha256(body).digest() != exported[-32:]:
-            raise PeerFault("it is damaged, or no snapshot of a replica", code="bad_snapshot")
+            raise PeerFault("it is damaged, or is not a replica's snapshot", code="bad_snapshot")
         try:
             values = decode(body, limit_bytes=len(body), what="snapshot")
             fields = Fields(values, what="snapshot", count=4, version=_FORMAT)

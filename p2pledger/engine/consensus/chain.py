@@ -335,7 +335,7 @@ class ChainEngine(Engine):
         elif isinstance(event, TimerFired):
             self._timer_at_ms = None
         else:
-            raise TypeError(f"no such input: {event!r}")
+            raise TypeError(f"the chain engine has no handler for event {event!r}")
         return self._finish()
 
     def _finish(self) -> tuple[Effect, ...]:

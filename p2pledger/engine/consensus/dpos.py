@@ -60,7 +60,7 @@ class DposProof:
         fields = Fields(decode(data, limit_bytes=MAX_PROOF_BYTES, what="proof"), what="proof", count=3)
         proof = cls(fields.integer("confirm_from"), fields.binary("commitment"), fields.binary("reveal"))
         if len(proof.commitment) not in (0, 32) or len(proof.reveal) not in (0, 32):
-            raise PeerFault("a commitment or reveal has neither 32 bytes nor none", code="malformed")
+            raise PeerFault("a delegate's commitment or reveal must be empty or 32 bytes long", code="malformed")
         return proof
 
 

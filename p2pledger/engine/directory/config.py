@@ -74,7 +74,7 @@ SNAPSHOTS_FOLDER: Final = "snapshots"
 INDEX_FOLDER: Final = "index"
 _SCHEMA: Final = "p2pledger.node/1"
 _KINDS: Final = {
-    str: "a text", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
+    str: "a string", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
 }  # fmt: skip
 """The name of each type of setting, for error messages."""
 _CEILINGS: Final = {
@@ -196,9 +196,13 @@ class ServerConfig:
         if self.max_snapshot_mib < 1:
             raise BadConfiguration(f"max_snapshot_mib must be at least 1, not {self.max_snapshot_mib}")
         if not 0 <= self.degree <= 64 or self.degree == 1:
-            raise BadConfiguration(f"degree must be 0, or 2 to 64, not {self.degree}")
+            raise BadConfiguration(
+                f"degree (the number of peers to connect to) must be 0 or between 2 and 64, not {self.degree}"
+            )
         if self.seeds is not None and not self.degree:
-            raise BadConfiguration("seeds need a degree", hint="The degree is the number of peers to connect to")
+            raise BadConfiguration(
+                "setting seeds also needs setting degree", hint="The degree is the number of peers to connect to"
+            )
         for name, (least, most) in _CEILINGS.items():
             if not least <= getattr(self, name) <= most:
                 raise BadConfiguration(f"{name} must be {least} to {most}, not {getattr(self, name)}")
@@ -354,7 +358,9 @@ def peers_of(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...
             case [str(host), int(port)] if len(_from_hex(key)) == 32 and 0 < port < 65_536:
                 peers.append(PeerAddress(key, host, port))
             case _:
-                raise BadConfiguration(f"peer {key!r} at {place!r} is not a key with [host, port]", where=where)
+                raise BadConfiguration(
+                    f"peer {key!r} has the address {place!r}, but a peer needs a key and [host, port]", where=where
+                )
     return tuple(peers)
 
 
@@ -410,10 +416,10 @@ def load_keypair(directory: Path) -> Keypair:
         return protected_key(values, path)
     seed = _from_hex(str(values.get("seed", "")))
     if len(seed) != 32:
-        raise BadConfiguration("the node key has no seed of 32 bytes in hexadecimal", where=str(path))
+        raise BadConfiguration("the node key file must hold a seed of 32 bytes in hexadecimal", where=str(path))
     keypair = Keypair.from_seed(seed)
     if values.get("public_key", keypair.public_key.hex()) != keypair.public_key.hex():
-        raise BadConfiguration("public_key does not belong to the seed", where=str(path))
+        raise BadConfiguration("public_key in the key file does not match its seed", where=str(path))
     return keypair
 
 

@@ -111,10 +111,10 @@ def require_newest_votes(directory: Path, view: int) -> None:
     noted = _noted_view(directory)
     if view < noted:
         raise BadConfiguration(
-            "an older vote log was put back",
+            "this validator's vote log was replaced by an older copy",
             where=str(directory),
             why=f"it ends with view {view}, and this key has voted up to view {noted}",
-            hint="Put the newest one back, or: p2pledger node rekey",
+            hint="Restore the newest vote log, or give the node a new key with: p2pledger node rekey",
             code="old_vote_log",
         )
     if view > noted and (directory / ORIGINAL_FILE).exists():

@@ -34,7 +34,7 @@ def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False
     try:
         write_durably(path, (json.dumps(values, indent=2) + "\n").encode(), fresh=fresh)
     except FileExistsError:
-        raise InvalidInput(f"{path} exists", hint="Choose another file", code="exists") from None
+        raise InvalidInput(f"{path} exists already", hint="Choose another file", code="exists") from None
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the proposal cannot be written", where=str(path), why=why, code="not_written") from None
@@ -73,7 +73,7 @@ def number_within(value: Any, what: str, least: int, most: int) -> int:
 def rows_of(values: Any, what: str, width: int) -> list[list[Any]]:
     """Return a list of rows of the given length, or raise ValueError."""
     if not isinstance(values, list) or not all(isinstance(row, list) and len(row) == width for row in values):
-        raise ValueError(f"{what} are not a list of lists with {width} parts each")
+        raise ValueError(f"{what} must be a list of lists with {width} items each")
     return values
 
 
@@ -96,7 +96,7 @@ def approvals_of(values: Any) -> tuple[tuple[bytes, bytes], ...]:
     approvals = sorted((bytes_of(key, 32), bytes_of(signature, 64)) for key, signature in rows)
     for (key, _), (other, _) in pairwise(approvals):
         if key == other:
-            raise ValueError(f"{key.hex()} approves twice")
+            raise ValueError(f"the file lists the approval of key {key.hex()} twice")
     return tuple(approvals)
 
 

@@ -91,4 +91,4 @@ def _data_bytes(entry: object) -> int:
             return len(data)
     elif type(entry) is bytes and len(entry) == 32:
         return 0
-    raise PeerFault("an entry of an envelope is neither a message nor a digest", code="malformed")
+    raise PeerFault("an entry of a gossip envelope is neither a message nor a digest", code="malformed")

@@ -172,7 +172,9 @@ class Mesh:
             if is_valid:
                 messages += self._accept(delivery, envelope, now_ms, wall_ms)
             else:
-                self._blame(delivery, PeerFault("the signature of an envelope is not valid", code="bad_signature"))
+                self._blame(
+                    delivery, PeerFault("the signature of a gossip envelope is not valid", code="bad_signature")
+                )
         while self.links.faults:
             self.counters.peer_faults += 1
             self._warn("peer_faults", f"a peer was disconnected: {self.links.faults.pop()}")
@@ -189,7 +191,7 @@ class Mesh:
     def leave(self, address: tuple[str, int]) -> None:
         """Stop calling an address, and end the session with its node."""
         if (target := self.targets.pop(address, None)) is not None:
-            self.links.disconnect(target.key, "stopped", "this node has left the peer")
+            self.links.disconnect(target.key, "stopped", "this node has dropped the connection to the peer")
 
     def take_effects(self, now_ms: int) -> list[Effect]:
         """Return the frames to send, the sessions to end, and the addresses that are due to be called."""
@@ -255,7 +257,7 @@ class Mesh:
     def _connected(self, address: tuple[str, int], key: bytes, now_ms: int) -> None:
         target = self.targets.get(address)
         if target is None:
-            self.links.disconnect(key, "stopped", "this node has left the peer")
+            self.links.disconnect(key, "stopped", "this node has dropped the connection to the peer")
             return
         target.key, target.failure, target.is_dialling = key, "", False
         target.due_ms, target.failures = now_ms + _MIN_PAUSE_MS, 0
@@ -273,7 +275,7 @@ class Mesh:
             target.due_ms += 2 * HEARTBEAT_MS * (self._keypair.public_key > event.key)
         elif event.code == "own_key" and not target.key:
             del self.targets[event.host, event.port]
-            self._warn("", f"the node at {event.host}:{event.port} has this node's key, and is not called again")
+            self._warn("", f"the node at {event.host}:{event.port} has this node's key, and will not be dialled again")
         elif target.failures == _QUIET_FAILURES:
             self._warn("", f"cannot connect to {event.host}:{event.port} ({event.code}); still trying")
 

@@ -166,7 +166,7 @@ def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
 def _checked(table: Table, key: bytes) -> bytes:
     """Validate a key. A wrong one is a rule's bug, and must not reach a core, whose errors stop the node."""
     if len(key) != KEY_WIDTHS[table]:
-        raise ValueError(f"a key of {table.name} has {KEY_WIDTHS[table]} bytes, not {len(key)}")
+        raise ValueError(f"a key of table {table.name} must have {KEY_WIDTHS[table]} bytes, not {len(key)}")
     return key
 
 
@@ -316,7 +316,9 @@ class Books:
                 if row is not None:
                     journal[key] = data = _bytes_of(row)
                     if len(data) > _MAX_ROW_BYTES:
-                        raise ValueError(f"a row of {table.name} has {len(data)} bytes")
+                        raise ValueError(
+                            f"a row of table {table.name} has {len(data)} bytes, over the limit of {_MAX_ROW_BYTES}"
+                        )
 
     def post(self, branch: core.Branch) -> None:
         """Write the journal to the state, all of it or nothing, and report its dealings. The books are done then."""

@@ -195,7 +195,9 @@ def trusted_hash(trusted: Trusted) -> bytes | None:
     """Return the hash of a trusted genesis. Raises InvalidInput for a text that is no hash."""
     if isinstance(trusted, str):
         if not re.fullmatch("[0-9a-fA-F]{64}", trusted):
-            raise InvalidInput(f"{trusted!r} is no genesis hash", hint="Give its 64 hexadecimal digits", code="usage")
+            raise InvalidInput(
+                f"{trusted!r} is not a genesis hash", hint="Give its 64 hexadecimal digits", code="usage"
+            )
         return bytes.fromhex(trusted)
     return trusted.hash if isinstance(trusted, Genesis) else trusted
 
@@ -207,16 +209,19 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
     known = trusted_hash(trusted)
     if known is None and not all(map(genesis.vouches_for, genesis.restarts)):
         # Anybody can append a restart, and the forged genesis keeps the name and the start of the hash of the true one.
-        what = f"the {kind} rests on a restart that too few founders have signed"
-        raise PeerFault(what, hint="Name the genesis hash that you know", code="wrong_genesis")
+        what = f"the {kind} depends on a network restart that too few founding validators have signed"
+        raise PeerFault(what, hint="Pass the hash of the genesis that you trust", code="wrong_genesis")
     if known is None or known == genesis.hash:
         return genesis
-    what, hint = f"the {kind} is about another network", ""
+    what, hint = f"the {kind} belongs to another network", ""
     if known in genesis.hashes:
-        what = "the network was restarted, and the genesis here has not accepted that"
+        what = "the network was restarted, and the local genesis has not accepted the restart"
         hint = "p2pledger network restart accept"
     elif known[:8] == genesis.network_id:
-        what, hint = f"the {kind} lacks a restart that is accepted here", "Check it with --directory, not by a hash"
+        what, hint = (
+            f"the {kind} lacks a network restart that the local genesis has accepted",
+            "Check it with --directory, not by a hash",
+        )
     why = f"its genesis has hash {genesis.hash.hex()}, not {known.hex()}"
     raise PeerFault(what, why=why, hint=hint, code="wrong_genesis")
 
@@ -233,7 +238,7 @@ def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
     try:
         genesis = Genesis.decode(proof.genesis)
     except BadConfiguration as error:
-        raise PeerFault("the genesis in the file makes no sense", why=str(error), code="bad_genesis") from None
+        raise PeerFault("the genesis in the file is not valid", why=str(error), code="bad_genesis") from None
     genesis = require_trusted(genesis, genesis_hash)
     if genesis.engine != "simplex":
         raise PeerFault(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
@@ -251,13 +256,24 @@ def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
         return Validators(epoch, fixed[-1].members)
     headers = _chain(turn.headers, genesis, sets)
     if headers[0].epoch != epoch - 1:
-        raise PeerFault(f"the turn to epoch {epoch} stands on a block of epoch {headers[0].epoch}", code="wrong_epoch")
+        raise PeerFault(
+            f"the validator-set proof for epoch {epoch} uses a block of epoch {headers[0].epoch}, not of the epoch "
+            "before",
+            code="wrong_epoch",
+        )
     certificate = _certificate(turn.certificate, headers[-1], genesis, sets)
     if certificate.epoch != epoch - 1:
-        raise PeerFault(f"the turn to epoch {epoch} is signed by epoch {certificate.epoch}", code="wrong_epoch")
+        raise PeerFault(
+            f"the validator-set proof for epoch {epoch} is signed by the validators of epoch {certificate.epoch}, not "
+            "of the epoch before",
+            code="wrong_epoch",
+        )
     table, key, row = proofs.verify(headers[0].parent_state_root, turn.proof)
     if table != Table.VALIDATORS or key != validators_key(epoch):
-        raise PeerFault(f"the turn to epoch {epoch} proves another row", code="bad_proof")
+        raise PeerFault(
+            f"the validator-set proof for epoch {epoch} proves a row other than that epoch's validator set",
+            code="bad_proof",
+        )
     members = (validators_of(headers[0], genesis, sets) if row is None else _validators_in(row, epoch)).members
     return Validators(epoch, fixed[-1].members if fixed else members)
 
@@ -275,7 +291,10 @@ def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, set
     """Verify that the last header's certificate makes the first header final. Raises as ``check_finality`` does."""
     headers = _chain(encoded, genesis, sets)
     if headers[0].height > _last_height(headers[0].epoch, genesis):
-        raise PeerFault("a closing block is no part of the chain", code="closing_block")
+        raise PeerFault(
+            "the header is of a closing block, which only ends its epoch and is not part of the chain",
+            code="closing_block",
+        )
     certificate = _certificate(signed, headers[-1], genesis, sets)
     validators = validators_of(headers[-1], genesis, sets)
     names = tuple(validators.members[signer].name for signer in certificate.signers)
@@ -297,27 +316,38 @@ def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Valida
 def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
     """Check that the headers are of this network, are linked, and each names the epoch of its height."""
     if not encoded:
-        raise PeerFault("there is no header", code="broken_chain")
+        raise PeerFault("the finality proof contains no block header", code="broken_chain")
     headers = tuple(Header.of(decode(data, limit_bytes=_MAX_HEADER_BYTES, what="header")) for data in encoded)
     for below, header in zip((None, *headers), headers, strict=False):
         if header.network_id != genesis.network_id:
-            raise PeerFault(f"the header of height {header.height} is of another network", code="wrong_network")
+            raise PeerFault(f"the header of height {header.height} belongs to another network", code="wrong_network")
         if below is not None and (header.parent != below.id or header.height != below.height + 1):
-            raise PeerFault(f"the header of height {header.height} is no child of the one below", code="broken_chain")
+            raise PeerFault(
+                f"the header of height {header.height} is not a child of the previous header", code="broken_chain"
+            )
         if below is not None and header.view <= below.view:
-            raise PeerFault(f"the view of height {header.height} is not after that of its parent", code="broken_chain")
+            raise PeerFault(
+                f"the block of height {header.height} has a consensus view that is not later than its parent's",
+                code="broken_chain",
+            )
         if genesis.excludes(header):
-            raise PeerFault(f"a restart has abandoned this block of height {header.height}", code="abandoned_block")
+            raise PeerFault(
+                f"the block of height {header.height} was abandoned by a network restart", code="abandoned_block"
+            )
         if header.epoch >= len(sets):
-            raise PeerFault(f"nothing shows the validators of epoch {header.epoch}", code="wrong_epoch")
+            raise PeerFault(f"the validator-set proof for epoch {header.epoch} is missing", code="wrong_epoch")
         # Closing blocks stand above the last height of their epoch; the first block of an epoch stands on that height.
         first_height = header.epoch * genesis.parameters.epoch_blocks + 1
         follows = below is None or below.epoch == header.epoch
         if header.height < first_height or not (follows or header.height == first_height):
-            raise PeerFault(f"height {header.height} is not of epoch {header.epoch}", code="wrong_epoch")
+            raise PeerFault(
+                f"height {header.height} does not lie in epoch {header.epoch}, which its header states",
+                code="wrong_epoch",
+            )
         if header.validators_hash != validators_of(header, genesis, sets).hash:
             raise PeerFault(
-                f"the header of height {header.height} names other validators than epoch {header.epoch} has",
+                f"the header of height {header.height} names a validator set that differs from that of epoch "
+                f"{header.epoch}",
                 code="wrong_validators",
             )
     return headers
@@ -328,19 +358,24 @@ def _certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSet
     _refuse_repeated_signers(data)
     certificate = Certificate.decode(data)
     if certificate.kind is not VoteKind.FINALISE:
-        raise PeerFault(f"the certificate is one of kind {certificate.kind.name.lower()}", code="not_final")
+        raise PeerFault(
+            f"the certificate is a {certificate.kind.name.lower()} certificate, not a finalisation", code="not_final"
+        )
     if certificate.block != header.id:
-        raise PeerFault("the certificate names another block than the last header", code="other_block")
+        raise PeerFault("the certificate is for a different block than the last header", code="other_block")
     if certificate.epoch != header.epoch:
-        raise PeerFault("the certificate is of another epoch than the block that it names", code="wrong_epoch")
+        raise PeerFault("the certificate and its block have different epochs", code="wrong_epoch")
     if certificate.view != header.view:
-        raise PeerFault("the certificate is of another view than the block that it names", code="wrong_view")
+        raise PeerFault("the certificate and its block have different consensus views", code="wrong_view")
     validators, network_id = validators_of(header, genesis, sets), genesis.network_id
     if certificate.signers[-1] >= len(validators):
         raise PeerFault(f"epoch {certificate.epoch} has no validator {certificate.signers[-1]}", code="unknown_signer")
     weight = validators.weight_of(certificate.signers)
     if weight < validators.quorum:
-        raise PeerFault(f"the signers weigh {weight} of {validators.quorum}", code="too_few_signers")
+        raise PeerFault(
+            f"the certificate's signers have a total weight of {weight}, but a quorum needs {validators.quorum}",
+            code="too_few_signers",
+        )
     message = vote_message(network_id, certificate.epoch, certificate.view, certificate.kind, certificate.block)
     keys = b"".join(validators.members[signer].key for signer in certificate.signers)
     signatures = b"".join(signature for _, signature in certificate.signatures)

@@ -74,5 +74,5 @@ def parse(data: bytes) -> tuple[int, bytes, core.Proof]:
         path.append((entry.integer("bit", most=_PATH_MOST), entry.binary("sibling", 32)))
     tables = rest.binaries("tables", 32, most=_TABLE_HASHES)
     if len(tables) != _TABLE_HASHES:
-        raise PeerFault(f"a proof carries {_TABLE_HASHES} hashes of tables", code="malformed")
+        raise PeerFault(f"a state proof must have exactly {_TABLE_HASHES} table hashes", code="malformed")
     return table, key, core.Proof(leaf, tuple(path), tables)

@@ -242,5 +242,5 @@ def check_native(version: Readable) -> list[str]:
     if free + staked != issued:
         findings.append(f"{free} of native money are free and {staked} staked, but {issued} were issued")
     if {key: Staked.decode(data) for key, data in rows(version, Table.STAKED)} != behind:
-        findings.append("what stands behind a key is not the sum of its stakes")
+        findings.append("the total stake of a key differs from the sum of its stakes")
     return findings

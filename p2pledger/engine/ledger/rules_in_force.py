@@ -103,9 +103,9 @@ def require_known(version: int, height: int) -> None:
     """NodeStopped ``unknown_rules`` where this program cannot execute the block of this height."""
     if version not in RULES_VERSIONS:
         raise NodeStopped(
-            f"height {height} is executed by rules version {version}, and this program knows versions up to "
+            f"height {height} needs rules version {version}, but this release supports only versions up to "
             f"{NEWEST_RULES}",
-            hint="Install a newer one, and start the node again",
+            hint="Install a newer release of p2pledger, and start the node again",
             code="unknown_rules",
         )
 

@@ -44,7 +44,9 @@ def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> I
 
 def _add(branch: core.Branch, data: bytes, *, keeps_rows: bool) -> None:
     if len(data) > MAX_CHUNK_BYTES:
-        raise PeerFault(f"a chunk of {len(data)} bytes exceeds {MAX_CHUNK_BYTES}", code="too_large")
+        raise PeerFault(
+            f"a snapshot chunk of {len(data)} bytes exceeds the limit of {MAX_CHUNK_BYTES}", code="too_large"
+        )
     try:
         branch.import_chunk(data, keeps_rows)
     except ValueError as error:
@@ -55,8 +57,8 @@ def _require_root(branch: core.Branch, root: bytes) -> None:
     if (found := branch.root()) != root:
         branch.drop()
         raise PeerFault(
-            "the snapshot does not lead to the state root",
-            why=f"it has {found.hex()} instead of {root.hex()}",
+            "the snapshot does not match the state root",
+            why=f"its root is {found.hex()} instead of {root.hex()}",
             code="wrong_root",
         )
 

@@ -276,7 +276,7 @@ def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
     except PeerFault as fault:
         raise BrokenState(f"the state is broken: a row of {what} cannot be read") from fault
     if type(values) is not tuple:
-        raise BrokenState(f"the state is broken: a row of {what} is no array")
+        raise BrokenState(f"the state is broken: a row of {what} is not an array")
     return values
 
 

@@ -178,13 +178,15 @@ def _scanned(
     data: bytes, digest: bytes | None, network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
 ) -> core.Columns | BadBatch:
     if len(data) > parameters.max_batch_bytes:
-        return BadBatch("too_large", f"a batch of {len(data)} bytes exceeds {parameters.max_batch_bytes}")
+        return BadBatch("too_large", f"a batch of {len(data)} bytes exceeds the limit of {parameters.max_batch_bytes}")
     try:
         columns = core.scan_batch(data, network_id, limits_of(parameters), digest)
     except core.MalformedBytes as error:
         return BadBatch(error.code, f"a batch is malformed at byte {error.offset}: {error.code}")
     if not may_make(columns.maker, columns.epoch):
-        return BadBatch("unknown_maker", f"{columns.maker.hex()[:16]} makes no batches in epoch {columns.epoch}")
+        return BadBatch(
+            "unknown_maker", f"key {columns.maker.hex()[:16]} is not allowed to make batches in epoch {columns.epoch}"
+        )
     return columns
 
 
@@ -193,7 +195,7 @@ def _judged(columns: core.Columns, verdict: core.Verdict) -> core.Columns | BadB
         return columns
     bad = verdict.signature_flags.find(0)
     what = f"transaction signature {bad}" if verdict.maker else "the maker's signature"
-    return BadBatch("bad_signature", f"{what} of a batch of {columns.maker.hex()[:16]} is not valid")
+    return BadBatch("bad_signature", f"{what} in a batch made by {columns.maker.hex()[:16]} is not valid")
 
 
 @dataclass(slots=True)

@@ -95,7 +95,7 @@ class Rules:
             return True
         if version != self._missed:
             self._missed = version
-            hint = "this node needs the rules.json of the others"
+            hint = "copy rules.json from the other validators to this node"
             fields = (("height", header.height), ("version", version), ("hint", hint))
             self._out.log("warning", "rules_file_missing", *fields)
         return None
@@ -152,7 +152,7 @@ class Rules:
         """Warn in advance of an activated version that this release cannot execute."""
         if version not in RULES_VERSIONS and version != self._warned_of:
             self._warned_of, height = version, epoch * self._spec.parameters.epoch_blocks + 1
-            hint = "install a newer program before that height"
+            hint = "install a newer release of p2pledger before that height"
             fields = (("version", version), ("known", NEWEST_RULES), ("from_height", height), ("hint", hint))
             self._out.log("error", "unknown_rules_ahead", *fields)
 

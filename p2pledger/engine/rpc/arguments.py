@@ -115,7 +115,7 @@ def signers(keypairs: object) -> tuple[Keypair, ...]:
         if not isinstance(keypair, Keypair):
             hint = "Give a list of p2pledger.Keypair"
             raise InvalidInput(
-                f"{type(keypair).__name__} is not a keypair", where="keypairs", hint=hint, code="bad_field"
+                f"expected a Keypair, not {type(keypair).__name__}", where="keypairs", hint=hint, code="bad_field"
             )
         found.append(keypair)
     return tuple(found)

@@ -16,7 +16,9 @@ def require_trio() -> None:
         trio.lowlevel.current_task()
     except RuntimeError:
         hint = "Use p2pledger.aio for asyncio, and p2pledger.sync for threads"
-        raise InvalidInput("Trio does not run here", hint=hint, code="wrong_loop") from None
+        raise InvalidInput(
+            "this call must be made inside a running Trio event loop", hint=hint, code="wrong_loop"
+        ) from None
 
 
 @asynccontextmanager

@@ -36,7 +36,7 @@ _HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
     "wrong_genesis": "The side that has not accepted it must run: p2pledger network restart accept",
     "stranger": "Use the key of a member of the network",
-    "unknown_node": "Is this the genesis of the node's network? Name the key of a node that joined later",
+    "unknown_node": "Check that the genesis belongs to the node's network. If the node joined later, pass its key",
 }
 
 
@@ -369,7 +369,7 @@ class Connection:
             is_queued = self._session.send(payload)
         except (TypeError, ValueError, PeerFault) as error:
             code = "bad_arguments" if isinstance(error, TypeError) else "too_large"
-            raise InvalidInput("the request does not fit one message", why=str(error), code=code) from None
+            raise InvalidInput("the request is too large for one message", why=str(error), code=code) from None
         if not is_queued:
             raise self.lost()
         question = self._questions[request] = Question(trio.Event())

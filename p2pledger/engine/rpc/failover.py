@@ -86,7 +86,7 @@ class Failover(Connection):
             return NodeStanding(await self._status_height(), None, True)
         answer = await self.ask_node("current")
         if not isinstance(answer, MarkedAnswer):
-            raise self._broken("the node does not say whether it is current")
+            raise self._broken("the node's answer does not say whether the node is up to date")
         return NodeStanding(answer.height, _mark_of(name, answer), answer.result[1:2] == (True,))
 
     async def _status_height(self) -> int:
@@ -97,7 +97,7 @@ class Failover(Connection):
 
     def _checked(self, answer: Submitted | _Answer) -> _Answer:
         if not isinstance(answer, Answer | MarkedAnswer):
-            raise self._broken("a query was answered with something else")
+            raise self._broken("the node replied to a query with a message that is not an answer")
         return answer
 
     async def _read(self, kind: str, arguments: tuple[Value, ...]) -> _Answer:

@@ -84,4 +84,4 @@ async def fetch_certified(client: NodeQueries, height: int) -> tuple[tuple[bytes
     while len(headers) < _MOST_HEADERS:
         if found := await in_time(climb()):
             return tuple(headers), found[1], found[0]
-    raise RequestFailed(f"the node has no finalisation above height {height}", code="no_certificate")
+    raise RequestFailed(f"the node has no finality certificate above height {height}", code="no_certificate")

@@ -151,7 +151,7 @@ class NodeQueries(Failover):
         """
         answer = await self._reply(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
         if len(answer.proofs) != len(rows):
-            raise self._broken(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)}")
+            raise self._broken(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)} proofs")
         return answer
 
     async def head(self) -> HeadAnswer:

@@ -116,7 +116,7 @@ def compare(before: Results, after: Results, *, tolerance: float = DRIFT) -> lis
     Raises InvalidInput for results that are partial, damaged, or of different loads.
     """
     if not 0 <= tolerance <= 0.5:
-        raise InvalidInput("the tolerance must lie between 0 and 50 %", code="usage")
+        raise InvalidInput("the tolerance must be between 0 and 50 %", code="usage")
     kind = _check(before, after)
     ones, others = _loads(before, kind), _loads(after, kind)
     if not (shared := [load for load in ones if load in others]):
@@ -198,7 +198,7 @@ def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, l
             loads[tuple(figures[key] for key in kind.load)][1].append(figures)
         for row, runs in loads.values():
             if len(runs) != row["runs"]:
-                raise ValueError(f"{len(runs)} of the {row['runs']} runs of {row['arrivals']} are there")
+                raise ValueError(f"only {len(runs)} of the {row['runs']} runs of {row['arrivals']} are present")
             row[_FAILED] = round(fmean(run[_FAILED] for run in runs), 6) if row["correct"] else None
     except (KeyError, TypeError, ValueError, PeerFault) as error:
         where = str(results.folder)

@@ -102,7 +102,7 @@ def _read_legs(path: Path) -> list[TransferNotes]:
             return legs
     except (ValueError, PeerFault):
         pass
-    raise InvalidInput(f"{path} is no file of prepared proofs", hint="Name a new file", code="bad_file")
+    raise InvalidInput(f"{path} is not a file of prepared proofs", hint="Name a new file", code="bad_file")
 
 
 def _prepare(prover: _Prover, wanted: int, path: Path | None, say: Callable[[str], None]) -> list[TransferNotes]:

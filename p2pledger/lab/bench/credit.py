@@ -66,4 +66,4 @@ class CreditDesk(VenueDesk):
             for name in self._world.brokers:
                 lines = (await client.limits(account_named(name))).statement.lines
                 wrong -= sum((line.used, line.freed) == (0, given[line.account, line.asset]) for line in lines)
-        return (f"{wrong} limits have not freed what the trades used",) if wrong else ()
+        return (f"{wrong} credit limits were not released after their trades",) if wrong else ()

@@ -81,7 +81,9 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
         found = _function_of(module, function)
         if isasyncgenfunction(found):
             hint = "Use it with 'bench finality' or 'bench load'"
-            raise InvalidInput(f"{name} has a set-up, and this benchmark takes only trades", hint=hint, code="usage")
+            raise InvalidInput(
+                f"{name} has a set-up phase, but this benchmark accepts only trades", hint=hint, code="usage"
+            )
         try:
             signature(found).bind(world, dice)
         except TypeError:
@@ -89,12 +91,12 @@ def trades_of(name: str, world: World, dice: random.Random, count: int) -> Itera
             raise InvalidInput(f"{name} has the wrong parameters", hint=hint, code="bad_workload") from None
         made = found(world, dice)
     if not isinstance(made, Iterable):
-        raise InvalidInput(f"{name} gave {type(made).__name__}, no trades", hint=_HINT, code="bad_workload")
+        raise InvalidInput(f"{name} returned {type(made).__name__}, not trades", hint=_HINT, code="bad_workload")
     with user_code(name):
         trades = list(islice(made, count))
     for number, trade in enumerate(trades):
         if not isinstance(trade, Trade):
-            what = f"trade {number + 1} of {name} is a {type(trade).__name__}"
+            what = f"trade {number + 1} of {name} is a {type(trade).__name__}, not a Trade"
             raise InvalidInput(what, hint=_HINT, code="bad_workload")
         yield trade
 

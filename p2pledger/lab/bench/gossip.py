@@ -62,7 +62,9 @@ class Settings:
 def _loaded(plan: SpreadPlan, load: str) -> SpreadPlan:
     size, at, arrivals = load.partition("@")
     if not at or not size.isdecimal():
-        raise InvalidInput(f"{load!r} is no load", hint="SIZE@ARRIVALS, such as 1000@fixed:200", code="usage")
+        raise InvalidInput(
+            f"{load!r} is not a valid load", hint="Write SIZE@ARRIVALS, such as 1000@fixed:200", code="usage"
+        )
     return replace(plan, size_bytes=int(size), arrivals=arrivals)
 
 

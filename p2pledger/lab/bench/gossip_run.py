@@ -65,7 +65,7 @@ class SpreadPlan:
     def check(self) -> SpreadPlan:
         """InvalidInput where it cannot be run."""
         if not _NUMBER_BYTES < self.size_bytes <= MAX_PAYLOAD_BYTES:
-            raise InvalidInput(f"a payload has {_NUMBER_BYTES + 1} to {MAX_PAYLOAD_BYTES:,} bytes", code="usage")
+            raise InvalidInput(f"a payload must have {_NUMBER_BYTES + 1} to {MAX_PAYLOAD_BYTES:,} bytes", code="usage")
         if self.nodes < 2 or not (self.degree == 0 or 2 <= self.degree < self.nodes) or self.degree % 2:
             raise InvalidInput(
                 "at least 2 nodes are required; the degree must be even and below their number, or 0 for all",

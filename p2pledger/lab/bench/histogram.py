@@ -113,10 +113,12 @@ class Histogram:
         if not 0 < share <= 1:
             raise InvalidInput(f"a share of {share} is not in (0, 1]", code="usage")
         if not total:
-            raise InvalidInput("no samples, so no percentile", code="no_samples")
+            raise InvalidInput("a percentile needs at least one sample", code="no_samples")
         if _RARE <= share < 1 and total < _RARE_SAMPLES:
             raise InvalidInput(
-                f"{share:.4%} of {total:,} samples cannot be determined", why="10,000 are needed", code="no_samples"
+                f"the percentile {share:.4%} cannot be determined from {total:,} samples",
+                why="10,000 are needed",
+                code="no_samples",
             )
         rank = max(1, -int(-share * total // 1))
         seen = 0

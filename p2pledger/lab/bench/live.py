@@ -114,7 +114,7 @@ class Target:
             if (self.generators > 1 and self.ask_start_ms is None) or self.every_s is not None:
                 option = "--every" if self.every_s is not None else "--generator"
                 raise InvalidInput(
-                    f"{option} needs --start with a time", hint="Give all generators the same", code="usage"
+                    f"{option} needs --start with a time", hint="Give all generators the same start time", code="usage"
                 )
             return [None] * len(plans)
         if self.start_ms < 1000 * time.time():
@@ -227,10 +227,10 @@ class _Network:
             with suppress(*(() if named or not node else UNREACHABLE)):
                 async with self.connect(node) as client:
                     if node and not (await client.standing()).takes_submissions:
-                        raise InvalidInput(f"node {node} takes no submissions", code="read_only")
+                        raise InvalidInput(f"node {node} does not accept transactions", code="read_only")
                 self._nodes.append(node)
         if not self._nodes:
-            raise CannotConnect("no node takes submissions", where=str(self._target.directory))
+            raise CannotConnect("no node accepts transactions", where=str(self._target.directory))
 
     async def described(self, client: Client, plan: Plan) -> Plan:
         """Return the plan with the network's validators and the parameters in force, and this generator's seed."""

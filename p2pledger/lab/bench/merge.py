@@ -120,7 +120,7 @@ def _require_one_load(parts: Sequence[_Part]) -> None:
                 raise InvalidInput("these generators did not run together", where=where, why=why, code="other_window")
         if before is not None and before.load["generator"] == part.load["generator"]:
             raise InvalidInput(
-                f"generator {part.load['generator']} is there twice",
+                f"generator {part.load['generator']} appears twice",
                 where=f"{before.results.folder} and {part.results.folder}",
                 hint="Give each generator its own number, such as --generator 2/4",
                 code="duplicate_generator",

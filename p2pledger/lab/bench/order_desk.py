@@ -100,7 +100,12 @@ class OrderFlowDesk(VenueDesk):
                             books.settle(trade)
                             trades[trade.source] += 1
                     elif isinstance(message, CancelTradingOrder) and not recount.cancel(message.order):
-                        faults = [f"block {height} cancels a trading order that is not open by the recount"]
+                        faults = [
+                            (
+                                f"block {height} cancels a trading order that the benchmark's own count does not show "
+                                "as open"
+                            )
+                        ]
         if messages != committed:
             faults.append(f"the blocks have {messages:,} messages, and the clients saw {committed:,} commit")
         for book, security in self._securities.items():

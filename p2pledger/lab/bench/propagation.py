@@ -263,7 +263,10 @@ def stale_share(informed: Sequence[tuple[float, float]], interval_ms: float, slo
     wavers) is of the order of m squared: nothing at the one per cent for which it is asked.
     """
     if not informed or interval_ms <= 0 or slot_ms < 0:
-        raise InvalidInput("no curve of informed weight, or no interval", code="usage")
+        raise InvalidInput(
+            "the propagation curve must not be empty, the interval must be positive, and the slot must not be negative",
+            code="usage",
+        )
     mean, before_ms, knows = 0.0, 0.0, 0.0
     for at_ms, share in informed:
         until_ms = at_ms
@@ -272,5 +275,5 @@ def stale_share(informed: Sequence[tuple[float, float]], interval_ms: float, slo
         mean += (until_ms - before_ms) * (1 - knows) / interval_ms
         before_ms, knows = until_ms, share
     if knows < 1:
-        raise InvalidInput("the curve of informed weight does not reach everybody", code="usage")
+        raise InvalidInput("the propagation curve never reaches all of the validators' weight", code="usage")
     return 1 - exp(-mean)

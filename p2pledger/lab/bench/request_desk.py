@@ -57,7 +57,7 @@ def _reason(given: Reason | str) -> Reason:
         return Reason(given)
     if given.upper() not in Reason.__members__:
         hint = meant(given, [each.title for each in Reason]) or "'p2pledger docs reason-codes' lists them"
-        raise InvalidInput(f"there is no reason {given!r} to expect", hint=hint, code="bad_workload")
+        raise InvalidInput(f"the expected reason {given!r} is not a reason code", hint=hint, code="bad_workload")
     return Reason[given.upper()]
 
 
@@ -136,10 +136,10 @@ class RequestDesk:
         with user_code(self._name, self._script):
             for number in numbers:
                 if (request := await anext(requests, _ENDED)) is _ENDED:
-                    what = f"{self._name} has {number:,} requests, and {self._setup.count:,} are scheduled"
+                    what = f"{self._name} has only {number:,} requests, but {self._setup.count:,} are scheduled"
                     raise InvalidInput(what, hint="Yield at least setup.count", code="bad_workload")
                 if not isinstance(request, Request):
-                    what = f"request {number + 1} of {self._name} is a {type(request).__name__}"
+                    what = f"request {number + 1} of {self._name} is a {type(request).__name__}, not a Request"
                     raise InvalidInput(what, hint="Yield p2pledger.lab.load.workload.Request", code="bad_workload")
                 group.append(request)
         return group

@@ -49,4 +49,4 @@ def run_again(before: Results, folder: Path, progress: Progress) -> Results:
 
 
 def _unknown(kind: str) -> InvalidInput:
-    return InvalidInput(f"results of {kind} cannot be measured again by this program", code="usage")
+    return InvalidInput(f"this release cannot rerun results of kind {kind}", code="usage")

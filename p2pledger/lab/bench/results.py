@@ -67,7 +67,7 @@ class Results:
             manifest = json_of(read_bounded(path), str(path), "result of a measurement", code="no_results")
         except FileNotFoundError:
             raise InvalidInput(
-                "there are no results", where=str(folder), why=f"no {_MANIFEST} in it", code="no_results"
+                "there are no results", where=str(folder), why=f"the folder has no {_MANIFEST}", code="no_results"
             ) from None
         except NotADirectoryError:
             what, hint = "this is a file, not a result folder", f"Name the folder that holds {_MANIFEST}"
@@ -77,7 +77,7 @@ class Results:
         schema = manifest.get("schema") if isinstance(manifest, dict) else None
         if schema != SCHEMA:
             raise InvalidInput(
-                f"these results are of schema {schema}, this program reads {SCHEMA}",
+                f"these results have schema {schema}, but this release reads {SCHEMA}",
                 where=str(folder),
                 hint="Read them with the version that wrote them, or measure again with: p2pledger bench",
                 code="foreign_schema",

@@ -146,7 +146,7 @@ class Plan:
             workload(self.workload, 1, self.seed, money_register=BANK)
         elif self.through != NATIVE:
             what, why = (
-                f"{self.through} cannot carry the workload {self.workload}",
+                f"the interface {self.through} does not support the workload {self.workload}",
                 "its requests are signed in advance",
             )
             raise InvalidInput(what, why=why, code="usage")
@@ -156,9 +156,13 @@ class Plan:
                 f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
             )
         if self.workload != MARKET and self.investors != INVESTORS:
-            raise InvalidInput(f"the workload {self.workload} has no investors", hint="Only market has", code="usage")
+            raise InvalidInput(
+                f"the workload {self.workload} has no investors",
+                hint="Only the workload 'market' has investors",
+                code="usage",
+            )
         if self.investors < MIN_INVESTORS:
-            raise InvalidInput(f"the workload market needs at least {MIN_INVESTORS} investors", code="usage")
+            raise InvalidInput(f"the workload 'market' needs at least {MIN_INVESTORS} investors", code="usage")
         self._check_interface()
         self.cluster_parameters()
         names = validator_names(self.validators)
@@ -185,7 +189,10 @@ class Plan:
             hint = f"One of {', '.join((NATIVE, *_INTERFACES))}"
             raise InvalidInput(f"no interface is called {self.through!r}", hint=hint, code="usage")
         if self.through == "fix" and self.workload != ORDERS:
-            what, why = f"fix cannot carry the workload {self.workload}", "its session sends orders and cancellations"
+            what, why = (
+                f"the interface fix does not support the workload {self.workload}",
+                "its session sends orders and cancellations",
+            )
             raise InvalidInput(what, why=why, hint="Add --workload orders", code="usage")
         if not self.tries_again:
             why = "it resends transactions by itself"
@@ -193,7 +200,10 @@ class Plan:
         if self.stages:
             raise InvalidInput(f"the latency through {self.through} cannot be split into stages", code="usage")
         if self.through == "http-drafts" and self.workload != "dvp":
-            what, why = f"http-drafts cannot carry the workload {self.workload}", "it drafts trades between members"
+            what, why = (
+                f"the interface http-drafts does not support the workload {self.workload}",
+                "it drafts trades between members",
+            )
             raise InvalidInput(what, why=why, hint="Use --workload dvp", code="usage")
         if self.through.startswith("http"):
             require_installed()
@@ -321,7 +331,7 @@ async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = Non
     script = script_of(plan.workload)
     source = trades_for(plan, count) if script is None else TradeSource(World(BROKERS, (), (), {}), iter(()), count, "")
     if plan.workload == MARKET and count > MAX_TRANSACTIONS:
-        what = f"market has {MAX_TRANSACTIONS:,} transactions, and {count:,} are scheduled"
+        what = f"the workload 'market' has only {MAX_TRANSACTIONS:,} transactions, but {count:,} are scheduled"
         raise InvalidInput(what, why="the brokers cannot have more open repos", code="usage")
     members = [VENUE, *REGULATORS] if plan.workload == MARKET else [VENUE] * (plan.workload in (*_DESKS, ORDERS))
     progress.say(f"starting {plan.validators} validators")
@@ -350,7 +360,7 @@ def trades_for(plan: Plan, count: int) -> TradeSource:
     source = workload(plan.workload, count, plan.seed, money_register=BANK)
     if source.count < count:
         raise InvalidInput(
-            f"{plan.workload} has {source.count:,} trades, and {count:,} are scheduled",
+            f"the workload {plan.workload} has only {source.count:,} trades, but {count:,} are scheduled",
             why="the load would end within the window, so its rate would be meaningless",
             hint=f"With these arrivals it lasts for --seconds {next(islice(moments_of(plan), source.count, None)):.1f}",
             code="usage",

@@ -64,7 +64,7 @@ def bootstrap(
     runs. With a single run the interval is just the estimate.
     """
     if not runs:
-        raise InvalidInput("no runs, so no estimate", code="no_samples")
+        raise InvalidInput("an estimate needs at least one run", code="no_samples")
     value = estimate(runs)
     if len(runs) == 1:
         return Interval(value, value, value, 1)
@@ -81,7 +81,7 @@ def _at(ordered: Sequence[float], share: float) -> float:
 def least_squares(points: Sequence[tuple[float, float]]) -> Line:
     """The line of least squares; flat where all points have one x. InvalidInput without points."""
     if not points:
-        raise InvalidInput("no points, so no line", code="no_samples")
+        raise InvalidInput("fitting a line needs at least one point", code="no_samples")
     n = len(points)
     mean_x, mean_y = sum(x for x, _ in points) / n, sum(y for _, y in points) / n
     spread = sum((x - mean_x) ** 2 for x, _ in points)
@@ -123,7 +123,7 @@ def quantile_line(points: Sequence[tuple[float, float]], quantile: float = 0.5) 
     a search by thirds finds it. InvalidInput with fewer than two different x.
     """
     if len({x for x, _ in points}) < 2:
-        raise InvalidInput("a line needs two different sizes", code="no_samples")
+        raise InvalidInput("fitting a line needs two different sizes", code="no_samples")
     if not 0 < quantile < 1:
         raise InvalidInput(f"a quantile of {quantile} is not between 0 and 1", code="usage")
 
@@ -151,7 +151,7 @@ def quantile_line(points: Sequence[tuple[float, float]], quantile: float = 0.5) 
 def failure_bound(failures: int, trials: int, confidence: float = 0.95) -> float:
     """Return the one-sided upper confidence bound of the failure probability, given these failures and trials."""
     if not 0 <= failures <= trials or not trials:
-        raise InvalidInput(f"{failures} failures in {trials} trials", code="usage")
+        raise InvalidInput(f"{failures} failures in {trials} trials is not a valid count", code="usage")
     if failures == trials:
         return 1.0
     low, high = failures / trials, 1.0

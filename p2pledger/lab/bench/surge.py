@@ -67,7 +67,7 @@ class Surge:
 async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], vote_at: float = _VOTE_AT) -> Surge:
     """Runs it on a new cluster. Phases for which the load ended too early are left out."""
     if not 1 <= seconds <= 600:
-        raise InvalidInput("a surge lasts from 1 to 600 seconds", code="usage")
+        raise InvalidInput("a surge must last from 1 to 600 seconds", code="usage")
     rate = _OVERLOAD * block_bytes / _TRADE_BYTES * 1_000 / _INTERVAL_MS
     moments = [number / rate for number in range(round(rate * seconds))]
     source = workload("dvp", len(moments), 1, money_register=BANK)

@@ -199,7 +199,7 @@ def _fault_of(trade: Trade) -> tuple[str, str] | None:
         except InvalidInput as error:
             return f"{error.what}: {error.why}", error.hint
     if trade.seller == trade.buyer or trade.quantity <= 0 or trade.price < 0:
-        return "a trade has two brokers, a positive quantity and a price in smallest units", ""
+        return "a trade needs two brokers, a positive quantity and a price in smallest units", ""
     for name in (trade.seller, trade.buyer):
         if name not in BROKERS:
             return f"no broker is called {name!r}", f"{BROKERS[0]} to {BROKERS[-1]}"

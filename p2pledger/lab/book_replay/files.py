@@ -85,9 +85,9 @@ class _Reader:
         action = self._choice(line, "action", _ACTIONS)
         if action in ("call", "uncross"):
             if self._is_call == (action == "call"):
-                raise self._fault(line, "action", f"but {'a' if self._is_call else 'no'} call is under way")
+                raise self._fault(line, "action", f"but {'a' if self._is_call else 'no'} call auction is in progress")
             if filled := next((name for name in _NEEDED[1:] if cells[name]), ""):
-                raise self._fault(line, filled, f"but {action} takes nothing there")
+                raise self._fault(line, filled, f"but it must be empty for {action}")
             self._is_call = action == "call"
             return Row(self._number, action)
         if not cells["order"] or not cells["order"].isprintable():
@@ -107,7 +107,9 @@ class _Reader:
         except ValueError as error:
             raise self._fault(line, "price", f"but {error}") from None
         if not price and (cells["price"] or in_force not in (TimeInForce.IOC, TimeInForce.FOK)):
-            raise self._fault(line, "price", "but a limit is above zero, and a market order (no price) is ioc or fok")
+            raise self._fault(
+                line, "price", "but a limit price must be above zero, and a market order (no price) must be ioc or fok"
+            )
         row = self._entered[cells["order"]] = Row(self._number, "new", cells["order"], side, price, quantity, in_force)
         return row
 
@@ -121,7 +123,9 @@ class _Reader:
 
     def _quantity(self, line: Line) -> Decimal:
         if not _QUANTITY.fullmatch(line.cells["quantity"]):
-            raise self._fault(line, "quantity", "but a quantity has at most 11 digits and 8 decimals, and no sign")
+            raise self._fault(
+                line, "quantity", "but a quantity must have at most 11 digits and 8 decimals, and no sign"
+            )
         return Decimal(line.cells["quantity"])
 
     def _choice(self, line: Line, column: str, choices: Mapping[str, _T]) -> _T:

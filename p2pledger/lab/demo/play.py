@@ -492,7 +492,7 @@ class _Player:
                     "waiting": amount_text(line.waiting, line.decimals),
                     "quarantined": "yes" if line.is_quarantined else "no",
                 }
-        raise InvalidInput(f"{of['asset']} is no money", code="unknown_asset")
+        raise InvalidInput(f"{of['asset']} is not money", code="unknown_asset")
 
     async def _see_proof(self, client: Client, of: Mapping[str, str]) -> dict[str, str]:
         """Check a proof file as a counterparty would: offline, with only the genesis hash."""
@@ -541,7 +541,9 @@ _LOOKS: Final[Mapping[str, Callable[[_Player, Client, Mapping[str, str]], Awaita
 
 def _identifier(text: str) -> bytes:
     if not re.fullmatch("[0-9a-fA-F]{64}", text):
-        raise InvalidInput(f"{text[:80]!r} is no identifier", hint="Save one in a step, and write {NAME}", code="usage")
+        raise InvalidInput(
+            f"{text[:80]!r} is not an identifier", hint="Save one in a step, and write {NAME}", code="usage"
+        )
     return bytes.fromhex(text)
 
 

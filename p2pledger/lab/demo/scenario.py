@@ -230,7 +230,11 @@ def expanded(text: str, saved: Mapping[str, str], clock: Clock, now_ms: int, see
         elif inner in saved:
             return saved[inner]
         known = [*saved, "now+5s", "today+1", "noon"]
-        raise InvalidInput(f"{match.group(0)} means nothing here", hint=suggestion(inner, known), code="bad_expression")
+        raise InvalidInput(
+            f"the placeholder {match.group(0)} is not defined here",
+            hint=suggestion(inner, known),
+            code="bad_expression",
+        )
 
     return _EXPRESSION.sub(replaced, text)
 
@@ -342,12 +346,12 @@ class _Reader:
             members.append(MemberPlan(self.value(table, "name", str), roles, self.value(table, "register", str, "")))
         validators, brokers = self.value(data, "validators", int, 4), self.value(data, "brokers", int, 2)
         if not 0 <= brokers <= _MOST_BROKERS:
-            self.wrong(f"a scenario has up to {_MOST_BROKERS:,} brokers")
+            self.wrong(f"a scenario may have at most {_MOST_BROKERS:,} brokers")
         self.people = {*validator_names(validators), *DEPOSITORIES, BANK, *(member.name for member in members)}
         self.people |= {f"broker-{number + 1}" for number in range(brokers)}
         tables = self.value(data, "step", list)
         if not 1 <= len(tables) <= _MOST_STEPS:
-            self.wrong(f"a scenario has 1 to {_MOST_STEPS} steps")
+            self.wrong(f"a scenario must have 1 to {_MOST_STEPS} steps")
         steps = []
         for number, table in enumerate(tables, start=1):
             self.where = f", step {number}"
@@ -368,7 +372,7 @@ class _Reader:
 
     def step(self, number: int, table: Any) -> Step:
         if not isinstance(table, dict):
-            self.wrong("a step is a table")
+            self.wrong("each step must be a TOML table")
         title, chapter = self.value(table, "title", str), self.value(table, "chapter", str, "")
         if "advance" in table:
             self.only(table, _ADVANCE_KEYS, "an advance")
@@ -396,15 +400,15 @@ class _Reader:
         for name in (by, *sign):
             self.one_of(name, self.people, "person", "unknown_member")
         if ("operation" in table) == ("operations" in table):
-            self.wrong("a step has either an operation or operations")
+            self.wrong("a step must have either 'operation' or 'operations', not both")
         if "operations" in table:
             rows = self.value(table, "operations", list)
             for row in rows:
                 if not isinstance(row, dict):
-                    self.wrong("each of the operations is a table")
+                    self.wrong("each entry of 'operations' must be a table")
                 self.only(row, ("operation", "fields", "save"), "an operation of a step")
             if not rows or "fields" in table or "save" in table:
-                self.wrong("the fields, and what is saved, belong to each of the operations")
+                self.wrong("with 'operations', put the fields and the saved names inside each operation")
         else:
             rows = [table]
         calls = tuple(self.call(row) for row in rows)
@@ -433,7 +437,7 @@ class _Reader:
         self.only(of, wanted, f"look {what}")
         for name in wanted:
             if name not in of and (what, name) not in _MAY_LACK:
-                self.wrong(f"look {what} lacks {name}", code="missing_field")
+                self.wrong(f"the look '{what}' needs the field {name}", code="missing_field")
         expect = {name: str(value) for name, value in self.value(table, "expect", dict).items()}
         for value in (*of.values(), *expect.values()):
             self.known_names(value)

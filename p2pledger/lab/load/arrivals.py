@@ -123,7 +123,10 @@ def require_room(trades: float) -> None:
     if trades > max_trades():
         what = f"a run of {trades:,.0f} trades does not fit into this machine's memory"
         raise InvalidInput(
-            what, why=f"it holds {max_trades():,} at most", hint="Lower the rate or --seconds", code="usage"
+            what,
+            why=f"its memory holds at most {max_trades():,} trades",
+            hint="Lower the rate or --seconds",
+            code="usage",
         )
 
 

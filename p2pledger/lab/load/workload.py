@@ -120,7 +120,7 @@ class Setup:
         opener, keypairs = await ledger.signing(issues, payer=self.member)
         own = Policy.decode((await ledger.client.party(opener)).policy)
         if len(own.keys) == MAX_POLICY_KEYS:
-            why = f"it has {MAX_POLICY_KEYS} keys, and their policy needs one more"
+            why = f"it has {MAX_POLICY_KEYS} keys, and the policy of a test account needs one more"
             raise InvalidInput(f"{self.member} cannot open test accounts", why=why, code="bad_workload")
         step = f"opening {count:,} account{'s' * (count > 1)} for {self.member}"
         if amounts:

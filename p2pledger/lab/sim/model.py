@@ -131,9 +131,9 @@ class Model:
         self.missing = self.quorum - len(faulty)
         """Honest votes that make a certificate."""
         if self.missing < 1:
-            raise ValueError("the faulty validators reach a quorum alone")
+            raise ValueError("the faulty validators form a quorum by themselves")
         if condensed and not in_order:
-            raise ValueError("views can be condensed only in their order")
+            raise ValueError("condensed views need in_order")
         self._without = without
         self._in_order = in_order
         self._condensed = condensed

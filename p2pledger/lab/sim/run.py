@@ -500,8 +500,9 @@ def _check_delays(scenario: Scenario, weather: Weather) -> None:
             delay_ms = weather.latency(source, target) / 1_000
             if longest_ms is not None and source != target and delay_ms > longest_ms:
                 raise InvalidInput(
-                    f"it takes {delay_ms:g} ms from {weather.places[source]} to {weather.places[target]}",
-                    why=f"at {scenario.interval_ms} ms a block {scenario.engine} assumes at most {longest_ms} ms",
+                    f"the delay is {delay_ms:g} ms from {weather.places[source]} to {weather.places[target]}",
+                    why=f"with a block every {scenario.interval_ms} ms, {scenario.engine} assumes a delay of at most "
+                    f"{longest_ms} ms",
                     code="usage",
                 )
 

@@ -63,7 +63,7 @@ class _Shim:
     def __init__(self) -> None:
         self._sqlite = CDLL(getattr(_sqlite3, "__file__", None))
         if not hasattr(self._sqlite, "sqlite3_vfs_find"):
-            why = "this Python hides the functions of its SQLite"
+            why = "this Python does not expose SQLite's C functions"
             raise BadConfiguration("real storage cannot be simulated", why=why, hint="Use the system's Python")
         self._sqlite.sqlite3_vfs_find.restype = POINTER(_FileSystem)
         self._real = self._sqlite.sqlite3_vfs_find(None).contents

@@ -143,7 +143,7 @@ def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
     """As ``faults_of``, for the result of ``effective_terms``."""
     type_, given = terms.contractType, terms.given
     if "contractType" not in given:
-        yield Fault("contractType", "is missing", "It is one of PAM, ANN, SWPPV and 15 others")
+        yield Fault("contractType", "is missing", "Give a contract type, such as PAM, ANN or SWPPV")
         return
     needed = ("contractRole", "statusDate", "currency", *_NEEDS[type_])
     missing = (name for name in needed if getattr(terms, name) in (None, ()))
@@ -160,7 +160,7 @@ def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
             yield Fault(first, f"is {_said(first, terms)}, beyond {second}, which is {_said(second, terms)}")
     yield from (Fault(name, "is not above zero") for name in _POSITIVE if name in given and given[name] <= 0)
     if terms.coverageOfCreditEnhancement > ONE:
-        yield Fault("coverageOfCreditEnhancement", "is more than all", "70 % is 0.7")
+        yield Fault("coverageOfCreditEnhancement", "is more than all", "Write 70 % as 0.7")
     yield from _lists(terms)
     if Gate.CONTRACT_TERMS_APPLY.applies(rules_version):
         for idle in idle_terms(terms, given):
@@ -181,7 +181,7 @@ def _alternatives(terms: Terms) -> Iterator[Fault]:
     if terms.contractType in ("LAM", "ANN") and all(each is None for each in ends):
         yield Fault("maturityDate", "is missing", "Agree on it, or on nextPrincipalRedemptionPayment")
     if terms.contractType == "CAPFL" and terms.lifeCap is None and terms.lifeFloor is None:
-        yield Fault("lifeCap", "is missing, and so is lifeFloor", "One of them is what the contract is about")
+        yield Fault("lifeCap", "is missing, and so is lifeFloor", "Give at least one of the two")
     if terms.contractType == "OPTNS" and terms.optionType == "CP" and "optionStrike2" not in terms.given:
         yield Fault("optionStrike2", "is missing, and optionType CP needs it", "It is the price at which one may sell")
 
@@ -271,7 +271,7 @@ def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
     for name in given:
         if KINDS.get(name) and KINDS[name].name == "rate" and not KINDS[name].is_list and abs(given[name]) > ONE:
             percent = number_text(given[name] * 100)
-            yield Fault(name, f"is {percent} % a year", "5 % is 0.05", is_fatal=False)
+            yield Fault(name, f"is {percent} % a year", "Write 5 % as 0.05", is_fatal=False)
     if terms.exerciseDate is not None and not terms.exerciseAmount:
         yield Fault("exerciseAmount", "is 0, so what was exercised pays nothing", is_fatal=False)
     if terms.contractType in ("OPTNS", "FUTUR") and any(
@@ -284,5 +284,5 @@ def _surprises(terms: Terms, given: Mapping[str, Any]) -> Iterator[Fault]:
         moment = getattr(terms, name)
         if is_open and moment is not None and not is_open(moment // DAY):
             what = f"is {moment_text(moment)[:10]}, when the market is closed"
-            hint = "It is not moved: dates that stand in the terms are meant as they stand"
+            hint = "The date is not moved: dates that the terms state explicitly are used as written"
             yield Fault(name, what, hint, is_fatal=False)

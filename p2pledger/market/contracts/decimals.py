@@ -29,7 +29,7 @@ def number_of(given: str) -> int:
     """Parse a text such as ``0.05`` or ``1,050.25``. Raise ValueError if it is no number, or is ambiguous like 1,5."""
     mantissa, _, exponent = given.strip().lower().partition("e")  # other software writes 0.0000001 as 1e-07
     if exponent and not re.fullmatch(r"[+-]?\d{1,2}", exponent, re.ASCII):
-        raise ValueError(f"{given.strip()!r} is no number")
+        raise ValueError(f"{given.strip()!r} is not a number")
     whole, _, fraction = plain_number(mantissa).partition(".")
     places = _PLACES + int(exponent or 0)
     digits = whole + fraction[: max(0, places)].ljust(max(0, places), "0")

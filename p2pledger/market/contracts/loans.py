@@ -140,7 +140,7 @@ def rate_reset(contract: Contract, state: State, due: Due) -> int:
         state.rate = min(state.rate, terms.lifeCap)
     if abs(state.rate) > MOST_RATE:
         what = f"{terms.marketObjectCodeOfRateReset} would make a rate of more than 10,000 %"
-        raise InvalidInput(what, where=terms.contractID, hint="5 % is published as 0.05", code="not_observed")
+        raise InvalidInput(what, where=terms.contractID, hint="Publish 5 % as 0.05", code="not_observed")
     return 0
 
 
@@ -278,7 +278,7 @@ def end_of(contract: Contract) -> int:
         amount -= terms.notionalPrincipal * (terms.nominalInterestRate or 0) * elapsed // contract.per_year
     if amount <= 0:
         what = "nextPrincipalRedemptionPayment does not even pay the interest, so the loan never ends"
-        raise InvalidInput(what, hint="Agree on more, or on a maturityDate", code="bad_terms")
+        raise InvalidInput(what, hint="Agree on a larger payment, or on a maturityDate", code="bad_terms")
     left = -(-terms.notionalPrincipal // amount) - 1
     to_end = terms.endOfMonthConvention == "EOM" and is_end_of_month(start) and not roll_day
     return later(start, cycle, done + left, to_end_of_month=to_end, roll_day=roll_day)

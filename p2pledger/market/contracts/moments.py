@@ -78,12 +78,12 @@ def moment_of(given: str) -> int:
     text = narrow(given)
     found = _MOMENT.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text!r} is no moment such as 2013-01-31 or 2013-01-31T23:59:59")
+        raise ValueError(f"{text!r} is not a date or time such as 2013-01-31 or 2013-01-31T23:59:59")
     day = read_day(found[1]) if not found[1].isdigit() or len(found[1]) == 8 else -1
     hour, minute, second = (int(part or 0) for part in found.groups()[1:])
     seconds = (hour * 60 + minute) * 60 + second
     if not 0 <= day < _END or minute > 59 or second > 59 or seconds > DAY:
-        raise ValueError(f"{text!r} is no moment from {_FIRST_YEAR} to {_LAST_YEAR}")
+        raise ValueError(f"{text!r} is not a date in the years {_FIRST_YEAR} to {_LAST_YEAR}")
     return day * DAY + seconds
 
 
@@ -114,7 +114,7 @@ def cycle_of(given: str) -> Cycle:
     """Parse a period or cycle such as ``P1YL1``, ``P2W`` or ``3M``. Raise ValueError for anything else."""
     found = _CYCLE.fullmatch(narrow(given))
     if found is None:
-        raise ValueError(f"{given!r} is no period such as P6M, nor a cycle such as P6ML1")
+        raise ValueError(f"{given!r} is neither a period such as P6M nor a cycle such as P6ML1")
     count, unit, long_stub = int(found[1]), found[2].upper(), found[3] == "0"
     if unit in _MONTHS_OF:
         return Cycle(count * _MONTHS_OF[unit], 0, long_stub)

@@ -54,19 +54,21 @@ def read_contract(name: str, given: Any, where: str) -> Filed:
     """Parse one contract of a file. Raises InvalidInput naming the contract and the invalid term or value."""
     place = f"{where}, {name}"
     if not isinstance(given, Mapping) or not isinstance(given.get("terms"), Mapping):
-        raise InvalidInput("a contract has no terms", where=place, hint='They stand under "terms"', code="bad_contract")
+        raise InvalidInput("a contract has no terms", where=place, hint='Put them under "terms"', code="bad_contract")
     terms = Terms.read(_with_standard_calendars(given["terms"]), place)
     for key in (each for each in given if each not in _PARTS.values() and each not in LABELS and given[each]):
         if key in KINDS or (near := get_close_matches(key.lower(), _PARTS, 1, 0.8)):
-            hint = 'Terms stand under "terms"' if key in KINDS else f"Did you mean {_PARTS[near[0]]}?"
-            raise InvalidInput(f"{key[:60]!r} would be ignored", where=place, hint=hint, code="bad_contract")
+            hint = 'Put the terms under "terms"' if key in KINDS else f"Did you mean {_PARTS[near[0]]}?"
+            raise InvalidInput(
+                f"the key {key[:60]!r} is unknown, and would be ignored", where=place, hint=hint, code="bad_contract"
+            )
     try:
         observed = Observed(_values(given.get("dataObserved") or {}), _events(given.get("eventsObserved") or ()))
         until = moment_of(str(given["to"])) if given.get("to") else 0
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         what, why = "'to', dataObserved or eventsObserved cannot be read", str(error)
         if not isinstance(error, ValueError):
-            why = f"{error} is missing" if isinstance(error, KeyError) else "something in them has another form"
+            why = f"{error} is missing" if isinstance(error, KeyError) else "one of their values has the wrong format"
         hint = "'p2pledger contract example' shows how they are written"
         raise InvalidInput(what, where=place, why=why, hint=hint, code="bad_contract") from None
     for event in observed.events:
@@ -89,13 +91,13 @@ def _with_standard_calendars(given: Any) -> Any:
 def _why_ignored(event: Unplanned, terms: Terms) -> str:
     """Return why a contract would ignore an observed event or its value; nothing if it applies both."""
     if event.type not in (taken := sorted({"AD", *_event_types(terms)})):
-        return f"these terms take only {', '.join(taken)}"
+        return f"these terms accept only {', '.join(taken)}"
     if event.type == "XD" and event.value:
         return "an exercise takes no value: the terms and the observed price fix its amount"
     if event.type == "PP" and event.value < 0:
-        return "a prepayment is not below zero"
+        return "a prepayment must not be negative"
     if event.type == "CE" and not (event.contract and event.performance in KINDS["contractPerformance"].choices):
-        return "a credit event needs contractId, and states with contractPerformance such as DF"
+        return "a credit event needs contractId, and 'states' with a contractPerformance such as DF"
     return ""
 
 
@@ -118,7 +120,7 @@ def _values(given: Mapping[str, Any]) -> dict[str, tuple[tuple[int, int], ...]]:
         )
         found[code] = tuple(sorted((moment_of(str(moment)), number_of(str(value))) for moment, value in pairs))
         if len(dict(found[code])) < len(set(found[code])):
-            raise ValueError(f"{code[:60]} has two values for one time")
+            raise ValueError(f"{code[:60]} has two values for the same time")
     return found
 
 

@@ -249,7 +249,7 @@ class Contract:
         """The divisor that turns amount times rate times ticks into interest."""
         if self.is_open is None and (terms.businessDayConvention != "NOS" or is_fixed_ahead):
             what = f"the calendar '{terms.calendar}' is not known here"
-            hint = f"Known are {', '.join(CALENDARS)}, and those of a running ledger (--directory)"
+            hint = f"The known calendars are {', '.join(CALENDARS)}, and those of a running ledger (--directory)"
             raise InvalidInput(what, why="calendar names it", hint=hint, code="bad_terms")
         if terms.dayCountConvention in BY_ACCRUAL_DATES:
             self.tick = clock_by_dates(terms.dayCountConvention, self._accrual_dates()).tick
@@ -293,7 +293,7 @@ class Contract:
         """The projection horizon, for contracts without an end of their own. Raises InvalidInput if none was given."""
         if not self._until:
             what = f"{self.terms.contractID or 'the contract'} has no end of its own"
-            raise InvalidInput(what, hint="Say until when: 'to' in a file, --until for a command", code="no_end")
+            raise InvalidInput(what, hint="Give an end date: 'to' in a file, or --until for a command", code="no_end")
         return self._until
 
     def _planned(self, is_open: BusinessDays | None) -> list[Due]:
@@ -339,7 +339,7 @@ class Contract:
                     agenda.append(new(Due, (time, rank, type_, do, tick(reckoned), each, value, currency)))
         if len(agenda) > _MOST_EVENTS:
             what = f"{len(agenda):,} events are more than {_MOST_EVENTS:,}"
-            hint = "Agree on longer cycles or an earlier end, or look less far"
+            hint = "Agree on longer cycles or an earlier end, or project a shorter period"
             raise InvalidInput(what, where=terms.contractID, hint=hint, code="bad_terms")
         if convention != "NOS" and self.keeps_order:
             # A holiday cannot move a payment before the exercise that fixes its amount.

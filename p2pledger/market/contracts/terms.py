@@ -58,7 +58,7 @@ class Kind:
 def _some_text(given: str) -> str:
     text = given.strip(_SPACES)
     if not text or len(text) > _MOST_LETTERS or _UNSEEN.search(text):
-        raise ValueError(f"{given[:40]!r} is no text of one line with 1 to {_MOST_LETTERS} letters")
+        raise ValueError(f"{given[:40]!r} must be one line of 1 to {_MOST_LETTERS} characters")
     return text
 
 
@@ -74,7 +74,7 @@ def _rate_of(given: str) -> int:
 def _repeating(given: str) -> Cycle:
     cycle = cycle_of(given)
     if not cycle.months and not cycle.days:
-        raise ValueError(f"{given!r} never comes to an end")
+        raise ValueError(f"{given!r} is a cycle that never advances")
     return cycle
 
 
@@ -87,7 +87,7 @@ def _one_of(*choices: str, **spellings: str) -> Kind:
         if text not in choices and len(choices) == 1:
             raise ValueError(f"{given!r} is not supported, only {choices[0]}")
         if text not in choices:
-            raise ValueError(f"{given!r} is none of {', '.join(choices)}")
+            raise ValueError(f"{given!r} is not one of {', '.join(choices)}")
         return text
 
     return Kind("choice", read, choices=choices)
@@ -310,7 +310,7 @@ class Terms:
             version, texts = values
             terms = cls.read(_named(texts))
             if version != _VERSION or terms.encode() != data or terms.needed_rules() > rules_version:
-                raise ValueError("a shorter form exists, or another version")
+                raise ValueError("a shorter encoding exists, or the version is not supported")
         except (ValueError, TypeError, AttributeError, InvalidInput) as error:
             raise PeerFault("the terms of a contract are not canonical", why=str(error), code="malformed") from None
         return terms
@@ -324,7 +324,7 @@ class Terms:
                 continue
             name = _name_of(written, where)
             if name in values:
-                raise InvalidInput(f"{name} stands there twice", where=where, code="bad_terms")
+                raise InvalidInput(f"the term {name} is given twice", where=where, code="bad_terms")
             try:
                 values[name] = (
                     _references(value, where) if name == "contractStructure" else _value(_kind_of(name), value)
@@ -404,17 +404,17 @@ def _value(kind: Kind, given: Any) -> Any:
     if kind.is_list:
         items = given if isinstance(given, list | tuple) else [given]
         if len(items) > _MOST_ITEMS:
-            raise ValueError(f"{len(items)} items are more than {_MOST_ITEMS}")
+            raise ValueError(f"the list has {len(items)} items, but at most {_MOST_ITEMS} are allowed")
         return tuple(kind.read(_plain(item)) for item in items)
     return kind.read(_plain(given))
 
 
 def _plain(given: Any) -> str:
     if not isinstance(given, str | int) or isinstance(given, bool):
-        raise ValueError(f"{str(given)[:40]!r} is neither a text nor a number")
+        raise ValueError(f"{str(given)[:40]!r} is neither a string nor a number")
     text = str(given)
     if len(text) > _MOST_LETTERS:
-        raise ValueError(f"{text[:40]!r} goes on for {len(text)} letters; {_MOST_LETTERS} are the most")
+        raise ValueError(f"{text[:40]!r} has {len(text)} characters, but at most {_MOST_LETTERS} are allowed")
     return text
 
 
@@ -439,11 +439,11 @@ def _named(texts: Any) -> dict[str, Any]:
 def _references(given: Any, where: str) -> tuple[Reference, ...]:
     items = given if isinstance(given, list | tuple) else [given]
     if len(items) > _MOST_REFERENCES:
-        raise ValueError(f"{len(items)} references are more than {_MOST_REFERENCES}")
+        raise ValueError(f"the contract has {len(items)} references, but at most {_MOST_REFERENCES} are allowed")
     found = []
     for item in items:
         if not isinstance(item, Mapping):
-            raise ValueError(f"{str(item)[:40]!r} is no object")
+            raise ValueError(f"{str(item)[:40]!r} is not a JSON object")
         inner, role = item.get("object"), str(item.get("referenceRole", "")).upper()
         if role not in ("FIL", "SEL", "UDL", "COVE", "COVI") or not isinstance(inner, Mapping):
             raise ValueError("each item needs an object and a referenceRole, one of FIL, SEL, UDL, COVE and COVI")

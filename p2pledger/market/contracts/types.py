@@ -94,10 +94,12 @@ def lost_events(whole: Contract) -> Iterator[Fault]:
         is_late = due.agreed <= status < due.time and due.type in _COUPONS and is_accrual_derived
         if (is_early or is_late) and due.agreed > first:
             what = f"splits {due.type} of {moment_text(due.agreed)[:10]} from its payment day"
-            yield Fault("statusDate", what, "The ledger refuses this. Put it before both days, or after", False)
+            yield Fault(
+                "statusDate", what, "The ledger refuses this. Move statusDate before both days, or after both", False
+            )
     if terms.contractType in ("OPTNS", "FUTUR") and terms.exerciseDate is None and (terms.maturityDate or 0) <= status:
         what = "is missing, and maturity is not after statusDate"
-        yield Fault("exerciseDate", what, "The ledger refuses this. Name it, with exerciseAmount", False)
+        yield Fault("exerciseDate", what, "The ledger refuses this. Give exerciseDate and exerciseAmount", False)
 
 
 def lint(terms: Terms, until: int = 0, is_open: BusinessDays | None = None) -> list[Fault]:

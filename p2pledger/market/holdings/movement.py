@@ -98,8 +98,8 @@ class Movement:
         return self.target_spot if self.target_spot.reference else self.source_spot
 
     def __post_init__(self) -> None:
-        assert (self.source is None) == (self.cause in _WITHOUT_SOURCE), "only what comes into being has no source"
-        assert (self.target is None) == (self.cause in _WITHOUT_TARGET), "only what ceases to be has no target"
+        assert (self.source is None) == (self.cause in _WITHOUT_SOURCE), "only newly created units have no source"
+        assert (self.target is None) == (self.cause in _WITHOUT_TARGET), "only destroyed units have no target"
         assert self.source != self.target or self.source_spot != self.target_spot, "from a spot to itself"
         if self.cause is Cause.RETURN:
             assert self.target == self.source, "a return goes to the owner"

@@ -52,7 +52,7 @@ class Page(PartRow):
     @classmethod
     def add(cls, books: Books, key: bytes, value: bytes) -> None:
         """Add an entry, or replace the value of its key."""
-        assert (len(key), len(value)) == (cls.key_width, cls.value_width), f"a wrong entry of {cls.__name__}"
+        assert (len(key), len(value)) == (cls.key_width, cls.value_width), f"an entry of {cls.__name__} is not valid"
         page_key, entries, start, end = cls._locate(books, key)
         entries, width = entries[:start] + key + value + entries[end:], len(key) + len(value)
         if len(entries) > MAX_ENTRIES * width:

@@ -48,7 +48,7 @@ class Execution:
         fits = header.parent == self.block.id and header.parent_state_root == self.version.root()
         if not fits:
             raise NodeStopped(
-                f"executing the stored blocks again gives another state after height {self.block.height}",
+                f"replaying the stored blocks gives a different state after height {self.block.height}",
                 where=str(self._directory),
                 code="foreign_state_root",
             )

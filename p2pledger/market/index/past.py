@@ -130,7 +130,7 @@ class Past:
         # Blocks of a migrated index have their headers in the block store only.
         first = max(self.index.base + 1, min(self.finals.first(), self.index.marked_from + 1))
         if height + 1 < first:
-            raise Pruned(f"the past up to height {first - 1}", first)
+            raise Pruned(f"the history up to height {first - 1}", first)
 
     def header(self, height: int) -> Header:
         """Return the header of a final block, also if the node has pruned it. Pruned if the index lacks it too."""
@@ -144,7 +144,7 @@ class Past:
         if not anchor:
             return 0, self.genesis.block.id, genesis_state(self.genesis)
         if height < anchor:
-            raise Pruned("the state from which these blocks would be executed again", anchor + 1)
+            raise Pruned("the state needed to replay these blocks", anchor + 1)
         snapshots = Snapshots(self.index.path.parent.parent / SNAPSHOTS_FOLDER, network_id=self.genesis.network_id)
         snapshot = snapshots.check(snapshots.path_of(anchor))
         return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
@@ -157,7 +157,7 @@ class Past:
         """Return the height of the last block at or before this time. Raises NotKept if all blocks are later."""
         height = self.index.height_at(time_ms)
         if height < 0:
-            raise NotKept(0, "the network is younger than that; its first block has height 0")
+            raise NotKept(0, "that time is before the network's first block (height 0)")
         return height
 
     def moment(self, kind: str, number: int, register: bytes = b"", *, final: int) -> Moment:
@@ -182,7 +182,9 @@ class Past:
             else:  # The next block is still in the record log.
                 is_above = asked_ms >= (index.time_at(newest) or 0)
             if is_above:
-                raise NotKept(newest, f"the index has reached height {newest} of {final}, and that block is above it")
+                raise NotKept(
+                    newest, f"that block is not indexed yet: the index has reached height {newest} of {final}"
+                )
         return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
@@ -193,7 +195,7 @@ class Past:
         """Return the context of a view at a height. Raises NotKept if the index has not reached that height."""
         newest = self.index.height
         if not 0 <= height <= newest:
-            raise NotKept(max(0, newest), f"height {height} is not in the index; the newest there is {newest}")
+            raise NotKept(max(0, newest), f"height {height} is not in the index, whose newest height is {newest}")
         self.require_state(height)
         if height < newest:  # Views use the rules of the next block.
             rules = self.header(height + 1).protocol_version
@@ -281,9 +283,9 @@ class Past:
         sentence, base = refusal.sentence.removesuffix(MAY_HAVE_RETIRED), self.index.base
         if refusal.code == UNKNOWN_TRADING_ORDER:
             sentence = "there is no such trading order"
-            sentence += f", or it ended up to height {base}, where this index begins" if base else ""
+            sentence += f", or it ended at or before height {base}, where this index begins" if base else ""
         elif base and sentence != refusal.sentence:
-            sentence += f". It may have retired up to height {base}, where this index begins"
+            sentence += f". It may have been retired at or before height {base}, where this index begins"
         raise NoView(refusal.code, sentence)
 
     def retired_instructions(

@@ -44,7 +44,7 @@ def program_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRu
     stream, newest = program_stream(program, caller), read.place.height
     height, place = _CURSOR.unpack(after) if after else (newest + 1, 0) if is_newest_first else (index.base + 1, 0)
     if height > _MAX_HEIGHT:
-        raise PeerFault("this is no cursor of the view", code="malformed")
+        raise PeerFault("the cursor does not belong to this view", code="malformed")
     entries: Iterator[_Entry]
     if is_newest_first:
         chunks = index.streamed_before(stream, *min((height, place), (newest + 1, 0)))
@@ -65,7 +65,7 @@ def transaction_runs(index: IndexReader, read: Reading, fields: Fields) -> Progr
     transaction = fields.binary("transaction", 32)
     [outcome] = index.outcomes([transaction])
     if outcome is None or outcome.height > read.place.height:
-        raise NoView("unknown_transaction", "no block up to this height has the transaction")
+        raise NoView("unknown_transaction", "no block up to this height contains the transaction")
     time_ms, stored = index.time_at(outcome.height) or 0, index.streamed_at(PROGRAM_STREAMS, outcome.height)
     lines = [_line(outcome.height, time_ms, each) for each in stored if each[1] == transaction and each[4]]
     readable = [line for line in lines if read.scope.may_read_any((line.run.program, line.run.caller))]
@@ -132,7 +132,11 @@ class _Replay:
         if address in self._programs:
             rows = (books.row(FileRow, file_key(self._programs[address], File.CODE)) for books in self._states)
             if (row := next(filter(None, rows), None)) is None:
-                raise NoView("unknown_file", "the run called a program that its failed transaction had deployed")
+                raise NoView(
+                    "unknown_file",
+                    "the run called a program that was deployed in the same failed transaction, so its code is not "
+                    "stored",
+                )
             return core.evm.AccountState(row.content)
         return SYSTEM_STATE if address == core.evm.SYSTEM_ADDRESS else core.evm.AccountState()
 

@@ -35,7 +35,7 @@ class Queries:
     def require_state(self, height: int) -> None:
         """Call it after a read: if the height is kept now, pruning had not touched it then."""
         if max(height, 0) < (base := self.base()):
-            raise Pruned(f"the past up to height {base}", base + 1)
+            raise Pruned(f"the history up to height {base}", base + 1)
 
     def damaged(self, why: object) -> DamagedStore:
         return DamagedStore("the index is damaged", where=str(self.path), why=str(why))

@@ -53,7 +53,7 @@ def part_of(past: Past, scope: Reader, identifier: bytes, number: int) -> Retire
     if found is None:
         what = f"this index has no retired record {identifier.hex()}. It may still be in the state"
         if index.base:
-            what += f", or have retired up to height {index.base}, where this index begins"
+            what += f", or have been retired at or before height {index.base}, where this index begins"
         raise NoView("unknown_record", what)
     parts = list(islice(_parts(past, scope, *found), number, number + 2))
     if not parts:
@@ -150,4 +150,4 @@ def _finality(past: Past, height: int) -> tuple[tuple[bytes, ...], bytes]:
         headers.append(header.encode())
         if certificate := (stored and stored[1]) or past.finals.certificate(VoteKind.FINALISE, header.id):
             return tuple(headers), certificate
-    raise NoView("not_ready", f"no block above height {height - 1} has a finalisation here yet: ask again")
+    raise NoView("not_ready", f"no block above height {height - 1} has a finality certificate here yet: try again")

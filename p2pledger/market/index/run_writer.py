@@ -138,7 +138,7 @@ class RunWriter:
         try:
             yield from (records for records, _ in selected(runs, Selection(versions=versions)))
         except Gone as gone:  # Nobody else deletes runs.
-            raise self._queries.damaged(f"run {gone} lacks a page") from None
+            raise self._queries.damaged(f"sorted run {gone} of the index is missing a page") from None
 
     def write_run(
         self, space: int, first: int, last: int, parts: Iterable[bytes], keys: int = 0, *, is_base: bool = False

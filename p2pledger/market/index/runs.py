@@ -114,7 +114,7 @@ class StoredRun:
         [(records, until)] = self.pages(page, 1)  # Fences have no checksum. The caller finds this page in the cache.
         has_first = not page or (core.find_record(records, first_key, first_height) or (-1,))[0] == first_height
         if not has_first or until < min(key, END):
-            raise self._queries.damaged(f"run {self.number} has a wrong fence")
+            raise self._queries.damaged(f"the page boundaries of sorted run {self.number} do not match its pages")
         return int(page)
 
     def pages(self, first: int, count: int) -> list[Page]:
@@ -332,7 +332,7 @@ class Runs:
 
     def _recover(self, gone: Gone, missed: set[object]) -> None:
         if gone.args in missed:
-            raise self.queries.damaged(f"run {gone} lacks a page") from None
+            raise self.queries.damaged(f"sorted run {gone} of the index is missing a page") from None
         missed.add(gone.args)
         with self.queries.lock:
             self._forget_runs()

@@ -169,7 +169,7 @@ class Service:
             self._hang_up(session, fault.code, str(fault))
             return
         if self._open[session] >= _MOST_OPEN:
-            sentence = f"{_MOST_OPEN} questions of this session are being answered"
+            sentence = f"this session already has {_MOST_OPEN} queries in progress"
             self._send(session, Answer(message.request, "busy", (sentence,)).encode())
             return
         self._open[session] += 1
@@ -182,7 +182,7 @@ class Service:
             kind = _KINDS.get(query.kind)
             if kind is None:
                 known = ", ".join(_KINDS)
-                raise _NoAnswer("unknown_query", f"the index knows no query {query.kind!r}; known are: {known}")
+                raise _NoAnswer("unknown_query", f"the index has no query {query.kind!r}; the queries are: {known}")
             count, respond = kind
             reply = await respond(self, reader, Fields(query.arguments, what=query.kind, count=count))
             answer = Answer(query.request, "", reply.values() if isinstance(reply, Reply) else reply)
@@ -213,7 +213,7 @@ class Service:
     async def _outcomes(self, reader: Identity, fields: Fields) -> OutcomesAnswer:
         ids = fields.binaries("transactions", most=MOST_OUTCOMES)
         if any(len(identifier) != 32 for identifier in ids):
-            raise PeerFault("a transaction is named by 32 bytes", code="malformed")
+            raise PeerFault("a transaction's identifier must have 32 bytes", code="malformed")
         height, lines = self._index.height, list[OutcomeLine | None]()
         for start in range(0, len(ids), _OUTCOMES_AT_ONCE):
             lines += self._index.outcomes(ids[start : start + _OUTCOMES_AT_ONCE])
@@ -227,7 +227,7 @@ class Service:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
         register, final = fields.binary("register", most=4), self._finals.newest_durable()
         if kind not in ("height", "time", "day"):
-            raise PeerFault(f"a moment is a height, a time or a day, and not {kind!r}", code="malformed")
+            raise PeerFault(f"a point in history must be a height, a time or a day, not {kind!r}", code="malformed")
         await self._reach(number if kind == "height" else final)
         try:
             return self._past.moment(kind, number, register, final=final)
@@ -248,7 +248,7 @@ class Service:
         query = Query(0, kind, fields.array("arguments", most=_MOST_ARGUMENTS))
         if kind not in (*OF_ANY_STATE, "view"):
             known = ", ".join((*OF_ANY_STATE, "view"))
-            raise _NoAnswer("unknown_query", f"nothing says {kind!r} of an earlier state; known are: {known}")
+            raise _NoAnswer("unknown_query", f"query {kind!r} cannot read an earlier state; these queries can: {known}")
 
         def answer() -> Answer:
             return or_failed(query, lambda: self._answer_at(height, query, reader))
@@ -361,8 +361,8 @@ class Service:
             if not there.startswith(position.block):
                 named, found = position.block.hex()[:16], there.hex()[:16]
                 sentence = (
-                    f"the cursor names block {named} at height {height}, and final there is {found}: it comes from "
-                    "another network, or from a chain that was set back"
+                    f"the cursor names block {named} at height {height}, but the final block there is {found}: it "
+                    "comes from another network, or from a chain that was rolled back"
                 )
                 raise _NoAnswer("foreign_cursor", sentence)
 

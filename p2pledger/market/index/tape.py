@@ -90,7 +90,7 @@ class _Tape:
         """Return ``IndexReader.streamed_before`` for the cursor in the next field."""
         cursor, end = fields.binary("after", most=_CURSOR.size), (self._read.place.height + 1, 0)
         if len(cursor) not in (0, _CURSOR.size):
-            raise NoView("bad_arguments", "after is not the next of an earlier page")
+            raise NoView("bad_arguments", "'after' must be the value of 'next' from an earlier page")
         height, place = min(_CURSOR.unpack(cursor), end) if cursor else end
         return self._index.streamed_before(tape_stream(self.book, self.row), height, place)
 

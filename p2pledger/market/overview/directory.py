@@ -70,7 +70,7 @@ def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
     except Refused:
         return ()
     except InvalidInput as error:  # It would stop the node; other errors only fail the query.
-        raise RuntimeError("a rule is faulty") from error
+        raise RuntimeError("a ledger rule failed unexpectedly") from error
 
 
 def readers(read: Reading, fields: Fields) -> Readers:

@@ -154,7 +154,7 @@ def investor(read: Reading, fields: Fields) -> Investor:
     for key, share in read.indexed(SHARES, {party}):
         add(key[32:48], key[:32], share.amount, 0, share.amount)
     if not seen_as and not is_himself:
-        raise NoView("not_entitled", f"{LOOK_THROUGH}: nothing of this investor is within the reader's scope")
+        raise NoView("not_entitled", f"{LOOK_THROUGH}: the reader may see none of this investor's holdings")
     lines = tuple(
         InvestorLine(
             asset[:12], register_of(asset), asset, read.decimals(asset), free, encumbered, held,

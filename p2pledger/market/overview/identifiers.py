@@ -40,7 +40,7 @@ def identifiers(read: Reading, fields: Fields) -> Identifiers:
     elif kind in KINDS:
         lines = _records(read, kind, digits)
     else:
-        raise NoView("bad_arguments", f"there is no kind {kind!r}; known are: {', '.join(KINDS)}, transaction")
+        raise NoView("bad_arguments", f"there is no kind {kind!r}; the kinds are: {', '.join(KINDS)}, transaction")
     return Identifiers(tuple(islice(lines, MAX_MATCHES)))
 
 
@@ -60,7 +60,7 @@ def arguments_of(fields: Fields) -> tuple[str, str]:
     """Return the kind, and the digits in lower case."""
     kind, digits = fields.text("kind", most=16), fields.text("digits", most=64).lower()
     if not re.fullmatch(f"[0-9a-f]{{{MIN_DIGITS},}}", digits):
-        raise NoView("bad_arguments", f"an identifier is named by at least {MIN_DIGITS} hexadecimal digits")
+        raise NoView("bad_arguments", f"give at least {MIN_DIGITS} hexadecimal digits of the identifier")
     return kind, digits
 
 

@@ -45,5 +45,5 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
         if refusal.missing is not None and read.scope.may_read(*refusal.missing[:2]):
             return Shortages((short_line(read, *refusal.missing),))
     except InvalidInput as error:  # It would stop the node; other errors only fail the query.
-        raise RuntimeError("a rule is faulty") from error
+        raise RuntimeError("a ledger rule failed unexpectedly") from error
     return Shortages(())

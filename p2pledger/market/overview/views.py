@@ -90,7 +90,7 @@ def view(
     gives the client's entitlements where more than its key is known.
     """
     if name not in VIEWS:
-        raise NoView("unknown_view", f"there is no view {name!r}; known are: {', '.join(VIEWS)}")
+        raise NoView("unknown_view", f"there is no view {name!r}; the views are: {', '.join(VIEWS)}")
     place = replace(place, spec=spec_in_force(place.spec, version, place.rules_version))
     try:
         data = pack(response_of(Reading(version, place, reader, scope), name, arguments))
@@ -101,7 +101,9 @@ def view(
     if len(data) > MAX_RESPONSE_BYTES:
         paged = f"{name.removesuffix('_with_progress')}_page"
         step = f"Ask the view {paged}" if paged in VIEWS else "Ask for fewer lines, or through the HTTP API"
-        raise NoView("too_large", f"the view {name} has more than the {MAX_RESPONSE_BYTES:,} bytes of a reply. {step}")
+        raise NoView(
+            "too_large", f"the view {name} exceeds the limit of {MAX_RESPONSE_BYTES:,} bytes for a reply. {step}"
+        )
     return data
 
 

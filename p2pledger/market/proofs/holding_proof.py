@@ -76,7 +76,7 @@ class HoldingProof:
         account, asset = fields.binary("account", 32), fields.binary("asset", 16)
         rows = fields.binaries("rows", most=_ROWS)
         if len(rows) != _ROWS:
-            raise PeerFault(f"a holding proof carries {_ROWS} rows, not {len(rows)}", code="malformed")
+            raise PeerFault(f"a holding proof must contain {_ROWS} rows, not {len(rows)}", code="malformed")
         return cls(finality, account, asset, rows)
 
 
@@ -138,7 +138,9 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     """Verify a row proof and return the row. Raise PeerFault ``wrong_row`` unless it is the ``wanted`` (table, key)."""
     table, key, row = proofs.verify(root, data)
     if (table, key) != wanted:
-        raise PeerFault(f"a row of {Table(table).name} is proved in the place of another one", code="wrong_row")
+        raise PeerFault(
+            f"the proof shows a different row of table {Table(table).name} than the one required", code="wrong_row"
+        )
     return row
 
 

@@ -59,7 +59,7 @@ def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
     """
     fields = Fields(decode(data, limit_bytes=MAX_FINALITY_BYTES, what="proof"), what="proof", count=6, version=1)
     if fields.text("kind", most=16) != _KIND:
-        raise PeerFault("the file is no proof of a record", code="malformed")
+        raise PeerFault("the file is not a proof of a record", code="malformed")
     name, genesis = fields.binary("identifier", most=PART_KEY_WIDTH).rstrip(b"\0"), fields.binary("genesis")
     turns = tuple(Turn.decode(turn) for turn in fields.binaries("turns", most=_MAX_TURNS))
     rows: list[RetiredRow] = []
@@ -81,7 +81,7 @@ def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
 def _commitment(state_root: bytes, proof: bytes) -> RetiredRoot:
     table, key, value = proofs.verify(state_root, proof)
     if (table, key) != (RetiredRoot.table, RetiredRoot.key()) or value is None:
-        raise PeerFault("the proved row is no commitment to retired rows", code="bad_proof")
+        raise PeerFault("the proved row is not a commitment to retired rows", code="bad_proof")
     try:
         return RetiredRoot.decode(value)
     except (AssertionError, TypeError, ValueError):  # The row of an unknown network may be anything.
@@ -96,6 +96,8 @@ def _row(root: RetiredRoot, item: Value) -> RetiredRow:
     if not (is_sound and leaf and leaf[0] in KEY_WIDTHS and len(leaf) > KEY_WIDTHS[leaf[0]]):
         raise PeerFault("a retired row is malformed", code="malformed")
     if not core.merkle_verify(root.root, leaf, index, root.count, path):
-        raise PeerFault(f"a row did not retire so at height {root.height}", code="bad_proof")
+        raise PeerFault(
+            f"a row of the record is not among the rows that were retired at height {root.height}", code="bad_proof"
+        )
     end = 1 + KEY_WIDTHS[leaf[0]]
     return RetiredRow(Table(leaf[0]), leaf[1:end], leaf[end:], root.height)

@@ -179,9 +179,12 @@ class Reading:
         """
         row = self.scope.books.account(account)
         if row is None or self.reader not in (key for key, _ in row.policy.keys):
-            raise NoView("not_entitled", "the key of this session does not act for the account that is named as reader")
+            raise NoView("not_entitled", "this session's key is not a signing key of the account given as the reader")
         if holder_of(self.scope.books, account) != account:
-            raise NoView("not_entitled", "the account that is named as reader is a party's: one reads as the party")
+            raise NoView(
+                "not_entitled",
+                "the account given as the reader belongs to a party: give the party as the reader instead",
+            )
 
 
 def operations_of(fields: Fields) -> Iterator[Operation]:
@@ -194,5 +197,5 @@ def optional(fields: Fields, name: str, width: int = 32) -> bytes:
     """Read an optional argument: exactly ``width`` bytes, or empty."""
     value = fields.binary(name, most=width)
     if value and len(value) != width:
-        raise PeerFault(f"{name} has {len(value)} bytes, not {width} or none", code="malformed")
+        raise PeerFault(f"{name} has {len(value)} bytes, but must have {width} or be empty", code="malformed")
     return value

@@ -221,7 +221,7 @@ class Reader:
             if not (is_holders or self.may_read_row(table, key)):
                 raise self.refusal(f"this row of table {name}")
             if shown != key and not self.may_see_beside(table, key, shown):
-                raise self.refusal(f"the proof that this row is not in table {name}: it would show another")
+                raise self.refusal(f"the proof that this row is not in table {name}, which would reveal another row")
 
     def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
         """Raise NotEntitled unless the reader may read one of these accounts. ``what`` is such as ``the positions of``.

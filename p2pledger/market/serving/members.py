@@ -47,7 +47,7 @@ class Members:
         for member in self._members_with(books, key, name):
             if is_client or not is_expelled(books, member):
                 return None
-            refusal = "expelled", "an expelled member runs no node; it may connect as a client"
+            refusal = "expelled", "an expelled member may not run a node; it may connect as a client"
         if self._serves_parties and is_client and _is_party_key(books, key, name):
             return None
         return refusal

@@ -98,7 +98,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.kind == "several":
         return _several(state, query, reader)
     if query.arguments:
-        raise NoAnswer("bad_arguments", f"query {query.kind} has no arguments")
+        raise NoAnswer("bad_arguments", f"query {query.kind} takes no arguments")
     rows = sum(map(version.count, (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.ASSETS)))
     return partial(_supply, height, version, state.final_outcome.state_root), _ROW_US * rows
 
@@ -172,7 +172,7 @@ def _after(fields: Fields, width: int) -> bytes | None:
     """Read a page's cursor: a key of this width, or empty for the first page."""
     after = fields.binary("after", most=width)
     if after and len(after) != width:
-        raise NoAnswer("bad_arguments", f"after has {len(after)} bytes, not {width} or none")
+        raise NoAnswer("bad_arguments", f"'after' has {len(after)} bytes, but must have {width} or be empty")
     return after or None
 
 
@@ -189,7 +189,10 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
 def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:
     """Prepare a batch of queries. Only small ones may share a request, so that it costs no more than one view can."""
     if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
-        raise NoAnswer("bad_arguments", f"several takes {answers.MAX_SEVERAL} queries of {_MAX_SEVERAL_BYTES} bytes")
+        raise NoAnswer(
+            "bad_arguments",
+            f"the query 'several' takes at most {answers.MAX_SEVERAL} queries of at most {_MAX_SEVERAL_BYTES} bytes",
+        )
     height, cost_us = state.final_height, 0
     fixed = _Fixed(height, state.final_version)
     parts: list[Callable[[], answers.Reply]] = []
@@ -203,7 +206,10 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
                 cost_us += _VIEW_US + len(encode(arguments))
             case _:
                 known = ", ".join(answers.SMALL_VIEWS)
-                raise NoAnswer("bad_arguments", f"several takes party, rows with a limit of 1, and the views {known}")
+                raise NoAnswer(
+                    "bad_arguments",
+                    f"the query 'several' can combine only 'party', 'rows' with a limit of 1, and the views {known}",
+                )
 
     def run() -> answers.SeveralAnswer:
         found: list[bytes] = []

@@ -24,7 +24,7 @@ _BOOK = 3
 
 def stream_named(name: str, account: bytes, reader: Reader) -> bytes:
     if name != "executions":
-        raise NoAnswer("unknown_stream", f"a node has no stream {name!r}, only 'executions'")
+        raise NoAnswer("unknown_stream", f"there is no stream {name!r}; a node serves only 'executions'")
     reader.require("the executions of", [account])
     return account_stream(account)
 

@@ -59,7 +59,7 @@ def read_parquet(path: Path, columns: Sequence[Column], page: int) -> Iterator[t
         try:
             parquet = pyarrow.parquet.ParquetFile(file)
             if not parquet.schema_arrow.equals(schema_of(columns)):
-                raise ValueError("it has other columns")
+                raise ValueError("its columns differ from the table's")
             for batch in parquet.iter_batches(page, use_threads=False):
                 yield from values_of(batch)
         except (pyarrow.ArrowException, OSError, OverflowError) as error:

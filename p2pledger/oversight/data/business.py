@@ -38,7 +38,12 @@ def postings(source: Source) -> Iterator[Row]:
     if not source.index.has_causes(selection.first, selection.last):
         why = f"it is being migrated, and has reached height {source.index.explained_height}"
         hint = "Start the node, and wait for its index"
-        raise InvalidInput("this index has no business causes yet", why=why, hint=hint, code="index_behind")
+        raise InvalidInput(
+            "this index does not yet record the business cause of each movement",
+            why=why,
+            hint=hint,
+            code="index_behind",
+        )
     found = source.index.entries_between(selection.first, selection.last, source.accounts or None, explained=True)
     for height, accounts in groupby(found, itemgetter(0)):
         ids = source.index.receipts(height)[0]

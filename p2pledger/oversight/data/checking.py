@@ -59,7 +59,7 @@ def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Itera
     records = _records(parts)
     kind, data = next(records, ("", b""))
     if kind != "genesis":
-        raise PeerFault("the table ledger does not begin at height 0", code="broken_chain")
+        raise PeerFault("the 'ledger' table does not begin at height 0", code="broken_chain")
     try:
         genesis = Genesis.decode(data)
     except P2PLedgerError as error:
@@ -73,7 +73,7 @@ def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Itera
 def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) -> None:
     last, batches, group = genesis.block, list[bytes](), list[Record]()
     for kind, data in records:
-        broken = PeerFault(f"the table ledger is broken after height {last.height}", code="broken_chain")
+        broken = PeerFault(f"the 'ledger' table is broken after height {last.height}", code="broken_chain")
         if kind == "batch" and len(batches) < MOST_BLOCK_BATCHES:
             batches.append(data)
         elif kind == "block":
@@ -122,7 +122,7 @@ def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> 
     if manifest.reader:
         raise PeerFault("it was limited to what one member could read at the time", code="no_proof")
     if part.last > proved_height:
-        raise PeerFault(f"the table ledger proves blocks only up to height {proved_height}", code="no_proof")
+        raise PeerFault(f"the 'ledger' table proves blocks only up to height {proved_height}", code="no_proof")
     asset = asset_id(manifest.asset) if manifest.asset else part.asset
     selection = Selection(part.first, part.last, asset, bytes.fromhex(manifest.party))
     outdated = _compare_any_release(part.path, table, Source(past, selection))

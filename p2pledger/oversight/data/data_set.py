@@ -94,7 +94,7 @@ class DataSet:
         try:
             values = parse_json(text_of(data, where, code="bad_export"))
             if values["format"] != _FORMAT:
-                raise ValueError(f"it has format {values['format']}, and {_FORMAT} is known here")
+                raise ValueError(f"it has format {values['format']}, and this release supports {_FORMAT}")
             found = Description(**values)
             numbers = [found.first, found.planned_height, *found.heights.values(), *found.filed.values()]
             if not all(type(number) is int and -1 <= number < 2**63 for number in numbers):
@@ -105,7 +105,7 @@ class DataSet:
         return found
 
     def other_export(self, why: str) -> InvalidInput:
-        what, where = "this place holds another export", self.destination.name
+        what, where = "the destination holds a different export", self.destination.name
         return InvalidInput(what, where=where, why=why, hint=_ELSEWHERE, code="other_export")
 
     def claim(self, *, take_over: bool) -> None:
@@ -146,7 +146,7 @@ class DataSet:
         reached = -1
         for first, last in sorted(filter(None, ranges)):
             if first <= reached:
-                raise self.other_export(f"two files of {table} have height {first}")
+                raise self.other_export(f"two files of table {table} both contain height {first}")
             reached = last
         return reached
 

@@ -78,7 +78,7 @@ class Destination:
             with self._files.open_output_stream(target, compression=None) as file:
                 shutil.copyfileobj(source, file, _COPY_BYTES)
             if self._files.get_file_info(target).size != size:
-                raise OSError(f"{path} did not arrive whole")
+                raise OSError(f"{path} was not uploaded completely")
             if self._is_local:
                 with Path(target).open("rb") as written:
                     os.fsync(written.fileno())
@@ -118,10 +118,12 @@ def _bucket(address: str) -> tuple[pyarrow.fs.FileSystem, str, str]:
     place, _, query = address.partition("?")
     scheme, _, root = place.partition("://")
     if scheme != "s3":
-        raise InvalidInput("a data set goes to a folder or to an s3:// address", hint=_HINT, code="usage")
+        raise InvalidInput(
+            "the destination of a data set must be a folder or an s3:// address", hint=_HINT, code="usage"
+        )
     settings = dict(parse_qsl(query, keep_blank_values=True))
     if "@" in address or not settings.keys() <= set(_SETTINGS):
-        raise InvalidInput("the address holds credentials or an unknown setting", hint=_HINT, code="usage")
+        raise InvalidInput("the address must not contain credentials or unknown settings", hint=_HINT, code="usage")
     root = root.rstrip("/")
     bucket, *prefix = root.split("/")
     is_valid = _BUCKET.fullmatch(bucket) and not {"", ".", ".."} & set(prefix) and all(settings.values())
@@ -130,7 +132,7 @@ def _bucket(address: str) -> tuple[pyarrow.fs.FileSystem, str, str]:
     if endpoint := os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL"):
         settings.setdefault("endpoint_override", endpoint)
     if "@" in (endpoint := settings.get("endpoint_override", "")):
-        raise InvalidInput("the endpoint holds credentials", hint=_HINT, code="usage")
+        raise InvalidInput("the endpoint must not contain credentials", hint=_HINT, code="usage")
     try:
         # The exporter retries by itself, and must notice a stop in between.
         retries = pyarrow.fs.AwsStandardS3RetryStrategy(max_attempts=2)

@@ -147,7 +147,10 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
     if form == "parquet":
         require_packages("Parquet", "pyarrow")
     if (out / FOLLOW_FOLDER).exists():
-        what, hint = "the folder holds a followed data set", "Add --follow, or give another folder with --out"
+        what, hint = (
+            "the folder holds a data set that was written with --follow",
+            "Add --follow, or give another folder with --out",
+        )
         raise InvalidInput(what, where=str(out), hint=hint, code="other_export")
     if table.name == "ledger":
         source = _up_to_a_finalisation(source)
@@ -252,7 +255,7 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
         if (source.index.block_at(found.height) or b"").hex() != found.block_id:
             differences.append(f"its block of height {found.height} is not in this index")
         if differences:
-            what = "the folder holds another export"
+            what = "the folder holds a different export"
             raise InvalidInput(what, where=str(folder), why=differences[0], hint=_ELSEWHERE, code="other_export")
         if found.height >= wanted.height:
             return

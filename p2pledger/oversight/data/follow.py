@@ -136,11 +136,14 @@ def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:
     if isinstance(names, str) or not names:
         raise InvalidInput("name the tables in a list, such as ['all']", code="usage")
     if "latest_instructions" in names:
-        why, hint = "each day's file would repeat all history", "Follow instructions, and take the last row of each"
-        raise InvalidInput("latest_instructions cannot be followed", why=why, hint=hint, code="usage")
+        why, hint = (
+            "each day's file would repeat all history",
+            "Follow the table 'instructions' instead, and take the last row of each instruction",
+        )
+        raise InvalidInput("--follow does not support the table latest_instructions", why=why, hint=hint, code="usage")
     if "trades" in names:
-        why, hint = "the rows of open trades change", "Follow finished_trades"
-        raise InvalidInput("trades cannot be followed", why=why, hint=hint, code="usage")
+        why, hint = "the rows of open trades change", "Follow the table finished_trades instead"
+        raise InvalidInput("--follow does not support the table trades", why=why, hint=hint, code="usage")
     is_whole = not (filters.asset or filters.party or filters.key)
     history = [name for name, table in TABLES.items() if table.is_history and (is_whole or name != "ledger")]
     wanted = dict.fromkeys(each for name in names for each in (history if name == "all" else [name]))

@@ -99,12 +99,12 @@ def _parsed(form: str, columns: Sequence[Column], lines: Iterator[str]) -> Itera
         for line in lines:
             pairs = parse_json(line, make_object=tuple)
             if not isinstance(pairs, tuple) or [name for name, _ in pairs] != names:
-                raise ValueError("it has other columns")
+                raise ValueError("its columns differ from the table's")
             yield [value for _, value in pairs]
         return
     if next(lines, "").strip("\ufeff\r\n").split(",") != names:
-        raise ValueError("it has other columns")
+        raise ValueError("its columns differ from the table's")
     for row in CsvRows(lines, max_row_length=_MOST_LINE):
         if len(row) != len(names):
-            raise ValueError("a row has other columns")
+            raise ValueError("a row's columns differ from the table's")
         yield row

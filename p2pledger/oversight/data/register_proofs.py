@@ -88,7 +88,7 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
         if finalisation and header.epoch == len(turns) + 1:
             turns.append(turn_of(block.before, [header], Certificate.decode(finalisation)))
     hint = "Ask again after the next block"
-    raise InvalidInput(f"no finalisation above height {last} is stored here", hint=hint, code="no_certificate")
+    raise InvalidInput(f"no finality certificate above height {last} is stored here", hint=hint, code="no_certificate")
 
 
 @dataclass(frozen=True, slots=True)

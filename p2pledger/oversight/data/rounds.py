@@ -110,7 +110,7 @@ class Rounds:
         """Check that the files continue the chain of this index."""
         height, index = self._description.planned_height, self._past.index
         if index.height < height:
-            what = f"the index has reached height {index.height}, and the data set {height}"
+            what = f"the index has reached height {index.height}, but the data set is at height {height}"
             raise InvalidInput(what, code="index_behind")
         if height < index.base:
             if height:
@@ -194,7 +194,7 @@ class Rounds:
         """Raise if the index was pruned or rebuilt during the read, since it may have omitted rows."""
         self._require_chain()
         if max(height, 0) < (base := self._past.index.base):
-            raise Pruned(f"the past up to height {base}", base + 1)
+            raise Pruned(f"the history up to height {base}", base + 1)
 
     def _height_of(self, table: DataTable) -> int:
         return self._description.height_of(table.name)

@@ -73,13 +73,13 @@ def _rule(name: str, fields: Any, path: Path) -> Rule:
     if not isinstance(fields, dict):
         raise wrong("it is not a TOML table")
     if not re.fullmatch(r"\w[\w-]{0,63}", name):
-        raise wrong("a name has up to 64 letters, digits and hyphens")
+        raise wrong("a rule's name must have at most 64 letters, digits and hyphens")
     for field in fields:
         if field not in _FIELDS:
             raise wrong(f"{field!r} is not a field of a rule", suggestion(field, _FIELDS))
     sql, description, key = fields.get("sql"), fields.get("description", ""), fields.get("key", [])
     if not isinstance(sql, str) or not isinstance(description, str):
-        raise wrong("sql must be given, and sql and description are texts")
+        raise wrong("field sql is required, and sql and description must be strings")
     if not isinstance(key, list) or not all(isinstance(column, str) for column in key):
-        raise wrong("key is a list of column names", 'For example key = ["asset", "account"]')
+        raise wrong("field key must be a list of column names", 'For example key = ["asset", "account"]')
     return Rule(name, description, sql.strip(), tuple(key), path)

@@ -57,7 +57,7 @@ class Source:
     def __init__(self, past: Past, selection: Selection) -> None:
         if past.index.block_at(selection.last) is None:
             if selection.last < (base := past.index.base):
-                raise Pruned(f"the past up to height {base}", base + 1)
+                raise Pruned(f"the history up to height {base}", base + 1)
             what, hint = f"the index has no height {selection.last}", "It is being rebuilt; try again later"
             raise InvalidInput(what, hint=hint, code="index_behind")
         self.past, self.index, self.selection = past, past.index, selection

@@ -115,10 +115,12 @@ class Session:
                     raise too_much_memory(self._limits)
                 if time.monotonic() > until_s:
                     hint = f"{_LESS}, or allow more with --seconds"
-                    raise InvalidInput(f"the query runs longer than {seconds:g} s", hint=hint, code="sql_too_long")
+                    raise InvalidInput(f"the query ran longer than {seconds:g} s", hint=hint, code="sql_too_long")
             line = worker.stdout.readline()
             if not line.endswith(b"\n"):
-                raise P2PLedgerError("the SQL engine has ended", why=f"exit code {worker.wait()}", code="sql_failed")
+                raise P2PLedgerError(
+                    "the SQL engine's process ended unexpectedly", why=f"exit code {worker.wait()}", code="sql_failed"
+                )
             answer = json.loads(line)
             if "failure" in answer:
                 raise P2PLedgerError(**answer["failure"])

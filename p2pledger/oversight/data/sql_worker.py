@@ -130,11 +130,15 @@ class _Engine:
                 raise InvalidInput(what, hint=_READ_ONLY, code="sql_attaches")
             if kind == "MULTI":
                 hint = "Give a PIVOT its values: ON asset IN ('CNY@ICBC', ...)"
-                raise InvalidInput("this is refused: it has to create something first", hint=hint, code="sql_writes")
+                raise InvalidInput(
+                    "the query is refused: it would have to create a table or type first", hint=hint, code="sql_writes"
+                )
             if kind != "SELECT":
                 raise _writes(kind)
         if len(kinds) != 1:
-            raise InvalidInput(f"these are {len(kinds)} queries, not one", hint=_READ_ONLY, code="sql_invalid")
+            raise InvalidInput(
+                f"the text contains {len(kinds)} queries, but only one is allowed", hint=_READ_ONLY, code="sql_invalid"
+            )
 
     def _refusal(self, sql: str, message: str) -> InvalidInput:
         """Classify by message, because an error raised while streaming rows has lost its class."""
@@ -144,7 +148,7 @@ class _Engine:
         if message.startswith("Permission Error"):
             hint = "To join other data, export the tables and use DuckDB itself (see 'p2pledger docs export-and-sql')"
             return InvalidInput(
-                "files are refused: a query reads only the ledger", why=why, hint=hint, code="sql_attaches"
+                "file access is refused: a query reads only the ledger", why=why, hint=hint, code="sql_attaches"
             )
         if found := _WRITES.search(sql):
             return _writes(found[1].split()[0].upper())

@@ -116,7 +116,7 @@ def _ledger(source: Source) -> Iterator[Row]:
         raise InvalidInput(str(source.scope.refusal("the whole ledger")), code="not_entitled")
     if not source.is_whole:
         why = "it holds whole blocks, with everybody's transactions"
-        raise InvalidInput("the table ledger cannot be filtered", why=why, code="usage")
+        raise InvalidInput("the 'ledger' table cannot be filtered", why=why, code="usage")
     finals = source.past.finals
     for height in source.heights:
         if not height:

@@ -111,7 +111,7 @@ def disclose(
 def disclosure_of(past: Past, height: int, since: str, answers: Mapping[str, str]) -> Disclosure:
     since_height = height_of(past, since) if since else None
     if since_height is not None and since_height > height:
-        raise InvalidInput(f"{since} is after height {height}, which is disclosed", code="bad_time")
+        raise InvalidInput(f"{since} is after height {height}, at which the disclosure is made", code="bad_time")
     facts = Facts(past, height)
     principles = _answers(facts, answers)
     return Disclosure(

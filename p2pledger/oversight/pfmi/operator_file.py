@@ -37,7 +37,11 @@ def read_answers(path: Path) -> dict[str, str]:
     found = toml_of(text_of(read_bounded(path), str(path)), str(path), "the operator's file")
     for key, value in found.items():
         if key not in QUESTIONS:
-            raise InvalidInput(f"{key!r} is not a question", where=str(path), hint=suggestion(key, list(QUESTIONS)))
+            raise InvalidInput(
+                f"{key!r} is not a question of the PFMI template",
+                where=str(path),
+                hint=suggestion(key, list(QUESTIONS)),
+            )
         if not isinstance(value, str):
-            raise InvalidInput(f"{key} must be a text in quotation marks", where=str(path))
+            raise InvalidInput(f"{key} must be a string in quotation marks", where=str(path))
     return {key: value.strip() for key, value in found.items() if value.strip()}

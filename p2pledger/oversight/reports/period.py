@@ -33,7 +33,11 @@ def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
     newest = past.index.height
     begins, ends = _bound(past, first, is_end=False), _bound(past, last, is_end=True)
     if first and last and begins[0] == ends[0] and ends[1] <= begins[1]:
-        raise InvalidInput(f"{last} is before {first}", hint="Name the beginning with --from", code="bad_time")
+        raise InvalidInput(
+            f"the period's end {last} is before its start {first}",
+            hint="Name the beginning with --from",
+            code="bad_time",
+        )
     after, until = (past.index.height_at(number) if is_time else number for is_time, number in (begins, ends))
     until = max(0, min(until, newest))
     if first:

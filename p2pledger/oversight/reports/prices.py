@@ -60,7 +60,9 @@ class Prices:
         self._monies = [asset for asset, row in read.books.rows(Asset) if row.kind is AssetKind.MONEY]
         if money not in self._monies:
             hint = f"Name one of {', '.join(map(asset_text, self._monies[:8]))}" if self._monies else ""
-            raise InvalidInput("values need a money, with its register", hint=hint, code="wrong_money")
+            raise InvalidInput(
+                "a valuation needs a currency with its register, such as CNY@ICBC", hint=hint, code="wrong_money"
+            )
         for publisher in publishers:
             if not read.scope.may_read(publisher):
                 what = f"this network does not show you the prices of {party_text(read.known, publisher)}"

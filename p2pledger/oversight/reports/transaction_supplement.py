@@ -36,7 +36,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.typed_times import read_time
 
-_WRONG: Final = "this is no supplement to a transaction report"
+_WRONG: Final = "this file is not a supplement to a transaction report"
 _NO_FIELDS: Final = ("", "trade", "comment", "comments", "note", "notes", "remark", "remarks")
 _ALWAYS_NEEDED: Final = frozenset({5, 6, 25, 29, 59, 65})
 _PERSONS: Final = (7, 12, 16, 21)
@@ -95,7 +95,7 @@ class Supplement:
         for line in replace(table, columns=("trade", *numbers), decimals=decimals, doubtful=amounts):
             key = original_text(line.cells["trade"])
             if key in rows:
-                raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} is there twice")
+                raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} appears twice")
             if re.fullmatch(r"\d[.,]\d+E\+\d+", key):
                 raise table.fault(line.number, f"trade {key[:60]} was rounded by a spreadsheet", "Format it as text")
             rows[key], places[key] = {}, f"{where}, line {line.number}"
@@ -119,7 +119,7 @@ class Supplement:
 
     def fault(self, key: str, why: str, hint: str) -> InvalidInput:
         """Return the error about a row that does not fit the trades."""
-        what = "the supplement does not fit the trades"
+        what = "the supplement does not match the trades"
         return InvalidInput(what, where=self.places.get(key, ""), why=why, hint=hint, code="bad_table")
 
 
@@ -178,7 +178,10 @@ def completed_report(
         ):
             known = trade.trade_day, number != 28 and (trade.security, amounts[number])
             if first_met.setdefault((trade.reference, number), known) != known:
-                why = f"several trades have the reference {trade.reference}, and the row gives field {number} of one"
+                why = (
+                    f"several trades have the reference {trade.reference}, but the row's field {number} can apply to "
+                    "only one"
+                )
                 raise supplement.fault(trade.reference, why, "Name each trade by its field 2")
         if line.f36_venue and 36 not in supplement.values_for(*own):
             given.pop(36, None)  # A default such as XOFF is not for trades of a venue whose MIC is known.

@@ -64,7 +64,9 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
                 elif each.name == "register" and proofs_path(part).exists():
                     genesis_hash, sentence = check_proofs(part, known or genesis_hash)
                 else:
-                    raise PeerFault("the export has neither the table ledger nor proofs of this file", code="no_proof")
+                    raise PeerFault(
+                        "the export has neither the 'ledger' table nor proofs of this file", code="no_proof"
+                    )
                 verdicts.append({"file": str(path), "ok": True, "reason": "", "sentence": sentence})
             except PeerFault as fault:
                 verdicts.append({"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)})

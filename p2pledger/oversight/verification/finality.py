@@ -62,7 +62,7 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
     final_height = store.load().height
     if height > final_height:
         raise InvalidInput(
-            f"height {height} is not final here: the store ends at {final_height}", code="unknown_height"
+            f"height {height} is not final in this store, which ends at height {final_height}", code="unknown_height"
         )
     if height < store.first_height:
         raise Pruned(f"block {height}", store.first_height)
@@ -75,7 +75,7 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
     def proof(certificate: Certificate) -> FinalityProof:
         needed = max(0, certificate.epoch - 1)
         if len(turns) < needed:
-            what = f"no finalisation of epoch {len(turns) + 1} is stored here"
+            what = f"no finality certificate of epoch {len(turns) + 1} is stored here"
             raise InvalidInput(what, hint="Use the store of another node", code="no_certificate")
         encoded = tuple(header.encode() for header in headers)
         return FinalityProof(genesis.encode(), tuple(turns[:needed]), encoded, certificate.encode())
@@ -92,6 +92,6 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
             turns.append(turn_of(last.before.version, [header], last.certificate))
     closed = None if last is None else closing_of(genesis, store, last)
     if closed is None:
-        raise InvalidInput(f"no finalisation above height {height} is stored here", code="no_certificate")
+        raise InvalidInput(f"no finality certificate above height {height} is stored here", code="no_certificate")
     headers.extend(block.header for block in closed[0])
     return proof(closed[1])

@@ -37,11 +37,15 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
         (
             header.height == parent.height + 1 and header.parent == parent.id,
             "wrong_parent",
-            "its parent is not the block below it",
+            "its parent is not the previous block",
         ),
         (header.time_ms > parent.header.time_ms, "time_not_after_parent", "its time is not after that of its parent"),
-        (header.view > parent.header.view, "view_not_after_parent", "its view is not after that of its parent"),
-        (header.epoch == validators.epoch, "wrong_epoch", "its epoch is not that of its height"),
+        (
+            header.view > parent.header.view,
+            "view_not_after_parent",
+            "its consensus view is not later than its parent's",
+        ),
+        (header.epoch == validators.epoch, "wrong_epoch", "its epoch does not match its height"),
         (header.validators_hash == validators.hash, "wrong_validators", "its validators are not those of the epoch"),
         (
             not is_voted or header.proposer == validators.members[validators.leader(header.view)].key,

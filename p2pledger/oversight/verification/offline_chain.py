@@ -220,7 +220,7 @@ class Chain:
         validators = self._epochs.validators(self.state, self._epochs.after(parent.height))
         seat = None if proposer is None else validators.signer_of(proposer.public_key)
         if proposer is None or seat is None or self.genesis.engine != "simplex":
-            why = "that needs the engine simplex, and the node key of a present validator as the chain's proposer"
+            why = "building needs the simplex engine, and a current validator's node key as the chain's proposer"
             raise InvalidInput("this chain cannot build blocks", why=why, code="no_proposer")
         if time_ms is None:
             time_ms = parent.time_ms + parameters_in_force(self.state).block_interval_ms
@@ -307,9 +307,9 @@ class Chain:
         except PeerFault as fault:
             raise self._bad_block(fault.code, str(fault)) from None
         if (rules := block.header.protocol_version) not in RULES_VERSIONS:
-            raise self._bad_block("unknown_rules", f"this program does not know rules version {rules}")
+            raise self._bad_block("unknown_rules", f"this release does not support rules version {rules}")
         if not is_admitted(genesis, block.header.proposer):
-            raise self._bad_block("not_admitted", "its miner has no seat in this network")
+            raise self._bad_block("not_admitted", "its miner is not a validator of this network")
         if not self._ordered.isdisjoint(block.digests):
             raise self._bad_block("batch_already_ordered", "an earlier block has one of its batches")
         if len(full.batches) != len(block.digests):
@@ -319,7 +319,9 @@ class Chain:
         may_make = self._makers.judge(self.state, validators)
         batches = self._valid(scan_batches(full.batches, genesis.network_id, genesis.parameters, may_make))
         if tuple(batch.digest for batch in batches) != block.digests:
-            raise self._bad_block("wrong_batches", "it names other batches, or another order")
+            raise self._bad_block(
+                "wrong_batches", "its header lists different batches, or the same batches in a different order"
+            )
         self._require_fit(block, batches)
         scan_s = perf_counter()
         self._valid(verify_batches(batches))

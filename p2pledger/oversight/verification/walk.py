@@ -93,11 +93,11 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
                 if isinstance(checked, BadBatch):
                     raise PeerFault(f"its batch {digest.hex()} is not valid: {checked.sentence}", code="bad_batch")
                 if checked.digest != digest:
-                    raise PeerFault(f"the batch stored under {digest.hex()} is another one", code="bad_batch")
+                    raise PeerFault(f"a different batch is stored under {digest.hex()}", code="bad_batch")
                 columns.append(checked)
             why = batches_fault(block, outcome.version, [HeldBatch(each.data, each, 0, 0) for each in columns])
             if why == "rules_not_in_force":
-                raise PeerFault("the rules of one of its batches are not in force", code="bad_batch")
+                raise PeerFault("one of its batches uses a rules version that is not in force", code="bad_batch")
             if why:
                 raise PeerFault(f"it exceeds the capacity in force: {why}", code="bad_block")
             certificate = None
@@ -110,7 +110,9 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
         after = execute_block(outcome.version, columns, header=block.header, spec=spec)
         receipts = store.receipts(block.height)
         if receipts is not None and receipts.codes != after.codes:
-            raise PeerFault(f"{where}: the stored receipts are not those of its execution", code="bad_receipts")
+            raise PeerFault(
+                f"{where}: the stored receipts differ from the results of executing the block", code="bad_receipts"
+            )
         step = Step(block, outcome, after, certificate)
         yield step
 
@@ -143,6 +145,6 @@ def _check_finalisation(genesis: Genesis, block: Block, certificate: Certificate
     header = block.header
     named = certificate.kind is VoteKind.FINALISE and certificate.block == block.id and certificate.view == header.view
     if not named:
-        raise PeerFault("its finalisation names another block", code="bad_certificate")
+        raise PeerFault("its finality certificate names another block", code="bad_certificate")
     if not certificate.is_valid(genesis.network_id, validators):
-        raise PeerFault("its finalisation is not signed by a quorum", code="bad_certificate")
+        raise PeerFault("its finality certificate is not signed by a quorum", code="bad_certificate")

@@ -151,7 +151,7 @@ class Block:
             _check_digests(header, digests)
             seal = fields.binary("seal", most=SEAL_BYTES)
         if len(seal) not in (0, SEAL_BYTES):
-            raise PeerFault(f"a seal has {len(seal)} bytes", code="malformed")
+            raise PeerFault(f"a block's seal has the invalid length of {len(seal)} bytes", code="malformed")
         return cls(header, digests, seal)
 
 
@@ -162,9 +162,9 @@ def _check_version(header: Header) -> None:
 
 def _check_digests(header: Header, digests: tuple[bytes, ...]) -> None:
     if len(set(digests)) != len(digests):
-        raise PeerFault("a digest appears twice in a block", code="duplicate_batch")
+        raise PeerFault("a batch digest appears twice in a block", code="duplicate_batch")
     if core.merkle_root(digests) != header.batches_root:
-        raise PeerFault("batches_root does not match the digests", code="bad_batches_root")
+        raise PeerFault("batches_root in the header does not match the block's batch digests", code="bad_batches_root")
 
 
 def genesis_block(

@@ -145,9 +145,9 @@ class Genesis:
         if self.engine not in ENGINES:
             raise BadConfiguration(f"engine {self.engine!r} is not known", hint=f"Known: {', '.join(ENGINES)}")
         if self.rules not in RULES_VERSIONS:
-            why = f"this program knows {', '.join(map(str, RULES_VERSIONS))}"
+            why = f"this release supports {', '.join(map(str, RULES_VERSIONS))}"
             hint = "Install a newer version"
-            raise BadConfiguration(f"the genesis begins with rules version {self.rules}", why=why, hint=hint)
+            raise BadConfiguration(f"the genesis needs rules version {self.rules}", why=why, hint=hint)
         for name, gate in (
             ("retention_days", Gate.RETENTION),
             ("voted_powers", Gate.VOTED_POWERS),
@@ -196,7 +196,9 @@ class Genesis:
                 hint="Set least_fee and block_reward to 0, or choose profile public",
             )
         if self.profile == "public" and not self.parameters.least_fee:
-            raise BadConfiguration("a public network needs a fee", why="otherwise spam is free", hint="Set least_fee")
+            raise BadConfiguration(
+                "a public network needs a fee", why="without one, spam would cost nothing", hint="Set least_fee"
+            )
         if self.profile == "public" and not (self.parameters.block_reward or self.money):
             raise BadConfiguration(
                 "no account could ever pay a fee", hint="Set block_reward, or give an account native money"
@@ -209,13 +211,13 @@ class Genesis:
             if account not in known:
                 raise BadConfiguration(f"money is given to account {account.hex()}, which the genesis does not open")
             if not 0 < amount <= U64_MAX:
-                raise BadConfiguration(f"account {account.hex()} is given {amount}")
+                raise BadConfiguration(f"the genesis gives account {account.hex()} the invalid amount {amount}")
         if any(len(stake.key) != 32 for stake in self.stakes):
             raise BadConfiguration("the key of a stake must be 32 bytes")
         if len({entry.account for entry in self.money}) != len(self.money):
-            raise BadConfiguration("an account is given money twice")
+            raise BadConfiguration("the genesis gives money to the same account twice")
         if self.issued > U64_MAX:
-            raise BadConfiguration("the native money exceeds 64 bits")
+            raise BadConfiguration("the total of native money in the genesis exceeds 64 bits")
 
     @property
     def issued(self) -> int:
@@ -244,7 +246,7 @@ class Genesis:
             raise BadConfiguration("this network cannot be restarted", code="bad_restart")
         restart.check(self.hash, len(self.restarts) + 1, self.parameters.epoch_blocks)
         if self.restarts and restart.base_height < self.restarts[-1].header.height:
-            raise BadConfiguration("a restart begins below the previous restart", code="bad_restart")
+            raise BadConfiguration("a restart begins at a lower height than the previous restart", code="bad_restart")
         restarted = replace(self, restarts=(*self.restarts, restart))
         vars(restarted)["founding"] = self.founding  # Its hash is computed once.
         return restarted

@@ -343,7 +343,9 @@ class BatchHead(Message):
         count = self.pieces_count
         is_listed = count and len(self.hashes) == 32 * count and len(self.relays) == RELAY_NAME_BYTES * count
         if not is_listed or self.piece_bytes > PIECE_BYTES or (count - 1) * self.piece_bytes >= self.size_bytes:
-            raise PeerFault("the number of pieces in a batch's head does not match its size", code="malformed")
+            raise PeerFault(
+                "the number of pieces in a batch's announcement does not match the batch's size", code="malformed"
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -380,7 +382,9 @@ class PayloadHead(Message):
     def check(self) -> None:
         is_large = self.size_bytes > MAX_SMALL_PAYLOAD_BYTES
         if not is_large or len(self.pieces) != 32 * -(-self.size_bytes // PIECE_BYTES):
-            raise PeerFault("the number of pieces in a payload's head does not match its size", code="malformed")
+            raise PeerFault(
+                "the number of pieces in a payload's announcement does not match the payload's size", code="malformed"
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -552,10 +556,10 @@ class Follow(Message):
 def _check_columns(message: Settled | Progress) -> None:
     """Raise PeerFault unless each id has an outcome, and the rules' indexes ascend and are in range."""
     if len(message.ids) % 32 or len(message.codes) * 8 != len(message.ids):
-        raise PeerFault(f"the columns of {type(message).__name__} differ in length", code="malformed")
+        raise PeerFault(f"the lists in a {type(message).__name__} message differ in length", code="malformed")
     indexes = [index for index, _ in message.rules]
     if indexes != sorted(set(indexes)) or (indexes and indexes[-1] >= len(message.ids) // 32):
-        raise PeerFault("the rules of outcomes are not in order", code="malformed")
+        raise PeerFault("the rule names in a message of outcomes are not in order", code="malformed")
 
 
 _MESSAGES: Final[dict[int, type[Message]]] = {

@@ -175,13 +175,15 @@ class Parameters:
         if self.max_signatures > self.max_batch_signatures:
             raise BadConfiguration("max_signatures exceeds max_batch_signatures")
         if self.duplicate_window_days and not self.retention_days:
-            raise BadConfiguration("duplicate_window_days needs retention_days", why="without it nothing retires")
+            raise BadConfiguration(
+                "duplicate_window_days needs retention_days", why="without it no record is ever retired"
+            )
         if self.view_timeout_cap_ms < self.view_timeout_ms:
             raise BadConfiguration("view_timeout_cap_ms is below view_timeout_ms")
         if self.delegates * self.epoch_rounds > _MOST_EPOCH_SLOTS:
             raise BadConfiguration(
                 f"an epoch (delegates x epoch_rounds) has more than {_MOST_EPOCH_SLOTS:,} slots",
-                why="they are counted one by one",
+                why="nodes process an epoch's slots one by one",
             )
         for name, most, why in _BOUNDS:
             if getattr(self, name) > most:

@@ -507,7 +507,11 @@ class SignedTransaction:
             signatures.append((entry.binary("public_key", 32), entry.binary("signature", 64)))
         keys = [key for key, _ in signatures]
         if not keys or keys != sorted(set(keys)):
-            raise PeerFault("signatures must be present, and ascending and unique by key", code="malformed")
+            raise PeerFault(
+                "a transaction needs at least one signature, and its signatures must be sorted by key, without "
+                "duplicates",
+                code="malformed",
+            )
         return cls(transaction, known_id or transaction.id, tuple(signatures))
 
 

@@ -65,7 +65,7 @@ class Validators:
         if keys != sorted(set(keys)) or any(len(key) != 32 for key in keys):
             raise BadConfiguration("validator keys must be 32 bytes, unique and in order")
         if any(not 0 < member.weight < 2**32 for member in self.members):
-            raise BadConfiguration("a validator's weight must be 1 .. 2^32 - 1")
+            raise BadConfiguration("a validator's weight must be between 1 and 2^32 - 1")
         total = sum(member.weight for member in self.members)
         seats = encode([[member.key, member.weight] for member in self.members])
         for name, value in (

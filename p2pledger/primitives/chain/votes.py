@@ -56,7 +56,7 @@ def _kind(fields: Fields) -> VoteKind:
 
 def _check_block(kind: int, block: bytes) -> None:
     if (kind == _NULLIFY) != (block == ZERO_HASH):
-        raise PeerFault("a vote must name a block unless it is a nullify vote, which must not", code="malformed")
+        raise PeerFault("a nullify vote must name no block, and every other vote must name one", code="malformed")
 
 
 @dataclass(frozen=True, slots=True)

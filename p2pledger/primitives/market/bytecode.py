@@ -256,5 +256,5 @@ def require_nothing_missing(scan: Scan, where: str = "") -> None:
     """Raise InvalidInput ``missing_feature`` if the machine cannot run all of the scanned code."""
     if scan.missing is not None:
         hint = "'p2pledger docs protocol/programs' lists what the machine has, and the ledger's functions"
-        what = f"the program needs {scan.missing.name}, which this machine lacks"
+        what = f"the program needs {scan.missing.name}, which the ledger does not support"
         raise InvalidInput(what, where=where or f"position {scan.missing.pc}", hint=hint, code="missing_feature")

@@ -137,7 +137,7 @@ def decode_event(data: bytes) -> Event:
     """Decode a journal event. Raises PeerFault ``malformed`` if the bytes are invalid."""
     values = decode(data, limit_bytes=len(data), what="event")
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _KINDS:
-        raise PeerFault("an event is not an array that starts with a known code", code="malformed")
+        raise PeerFault("a cap table event must be an array that starts with a known code", code="malformed")
     kind = _KINDS[values[0]]
     values = kind.complete(values)
     return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))

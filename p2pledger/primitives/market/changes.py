@@ -427,7 +427,7 @@ def decode_change(data: bytes) -> Change:
     """Decode a change. Raises PeerFault if the bytes are invalid."""
     values = decode(data, limit_bytes=MOST_CHANGE_BYTES, what="change")
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in CHANGES:
-        raise PeerFault("a change is not an array that starts with a known code", code="malformed")
+        raise PeerFault("a proposal's change must be an array that starts with a known code", code="malformed")
     kind = CHANGES[values[0]]
     values = growth_of(kind).completed(values, change_name(kind), skip=1)
     change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(form_of(kind))))

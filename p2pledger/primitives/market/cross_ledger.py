@@ -309,7 +309,10 @@ class CrossTerms(Formed):
     def digests(self) -> tuple[PartDigest, ...]:
         """The parts' digests. Raises InvalidInput ``bad_trade`` unless they are on 2 to 8 different ledgers."""
         if not 2 <= len({part.ledger for part in self.parts}) == len(self.parts) <= MAX_LEDGERS:
-            raise InvalidInput(f"a trade has one part on each of 2 to {MAX_LEDGERS} ledgers", code="bad_trade")
+            raise InvalidInput(
+                f"a cross-ledger trade must have exactly one part on each of 2 to {MAX_LEDGERS} ledgers",
+                code="bad_trade",
+            )
         return _in_order(PartDigest(part.ledger, part_digest(*self._shown(part))) for part in self.parts)
 
     @property

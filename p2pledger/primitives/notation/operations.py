@@ -89,7 +89,9 @@ def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: byt
         values = kind.complete(operation.values())
         kind.read(Fields(values, what=operation_name(kind), count=len(values), version=kind.code))
     except PeerFault as fault:
-        raise InvalidInput(f"{operation_name(kind)} is not possible", why=str(fault), code="bad_field") from None
+        raise InvalidInput(
+            f"the arguments of {operation_name(kind)} are not valid", why=str(fault), code="bad_field"
+        ) from None
     return operation
 
 
@@ -144,7 +146,8 @@ def _values(
         if name not in {field.name for field in form}:
             raise InvalidInput(
                 f"there is no field {name!r}",
-                hint=meant(name, [field.name for field in form]) or f"It has {', '.join(f.name for f in form)}",
+                hint=meant(name, [field.name for field in form])
+                or f"The fields are {', '.join(f.name for f in form)}",
                 code="unknown_field",
             )
     values: dict[str, Any] = {}
@@ -192,7 +195,7 @@ def _absent(field: Field) -> Any:
         return b""
     if isinstance(field, Text | ListOf | Blob) and field.least == 0:
         return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
-    raise InvalidInput(f"field {field.name} is missing", hint=f"It is {expected(field)}", code="missing_field")
+    raise InvalidInput(f"field {field.name} is missing", hint=f"Expected {expected(field)}", code="missing_field")
 
 
 def _value_or_quoted(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
@@ -289,7 +292,7 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
         listed = isinstance(plain, Sequence) and not isinstance(plain, bytes | str)
         shown = ",".join(str(part) for part in plain) if listed else str(plain)
         why = "commas separate its fields, so write amounts without commas" if listed and len(plain) > len(form) else ""
-        hint = f"It has {', '.join(part.name for part in form)}"
+        hint = f"Its fields are {', '.join(part.name for part in form)}"
         raise InvalidInput(f"{shown[:80]!r} is not a valid {name}", why=why, hint=hint, code="bad_field")
     parts = enumerate(zip(form, plain, strict=False))
     return {part.name: value for at, (part, value) in parts if at < least or value != ""}

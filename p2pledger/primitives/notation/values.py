@@ -213,7 +213,7 @@ class Names:
 def _only(text: str, kinds: str, found: set[bytes]) -> bytes:
     if len(found) > 1:
         why = ", ".join(sorted(each.hex() for each in found))
-        raise InvalidInput(f"{text} names several {kinds}", why=why, hint="Give all digits", code="ambiguous")
+        raise InvalidInput(f"{text} matches several {kinds}", why=why, hint="Give all digits", code="ambiguous")
     return found.pop()
 
 
@@ -252,7 +252,7 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             if isinstance(plain, str) and plain:
                 if account := names.find_account(plain):
                     return account
-                hint = suggestion(plain, list(names.accounts)) or f"It is {expected(field)}"
+                hint = suggestion(plain, list(names.accounts)) or f"Expected {expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
             return _bytes(field, plain, field.width, lambda text: None)
         case AssetName():
@@ -313,7 +313,7 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
                 raise wrong(field, plain)
             if unseen := _UNSEEN.search(plain):
                 what = f"field {field.name} holds {unseen[0]!r}, an invisible character"
-                raise InvalidInput(what, hint="Type it anew", code="bad_field")
+                raise InvalidInput(what, hint="Type it again instead of pasting it", code="bad_field")
             return plain
         case SigningPolicy():
             return plain if isinstance(plain, Policy) else _policy(field, plain, names)
@@ -363,7 +363,12 @@ def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
         # Files have numbers with decimals of their own. 15 digits of them come through unharmed.
         plain = repr(plain)
         if not re.fullmatch(r"[\d.]{1,16}", plain):
-            raise InvalidInput(f"{plain} is not exact", where=field.name, hint="Write it in quotes", code="bad_amount")
+            raise InvalidInput(
+                f"{plain} is a floating-point number, which is not exact",
+                where=field.name,
+                hint="Write it in quotes",
+                code="bad_amount",
+            )
     if type(plain) is not int and not isinstance(plain, str):
         return plain
 

@@ -23,7 +23,7 @@ class Pruned(InvalidInput):
 
     def __init__(self, what: str, first_height: int) -> None:
         super().__init__(
-            f"{what} is pruned here",
+            f"{what} has been pruned from this node",
             why=f"this node answers from height {first_height} on",
             hint="Give a later height or day (--from, --at), or ask a node that keeps more history",
         )

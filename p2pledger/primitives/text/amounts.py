@@ -58,8 +58,8 @@ def smallest_units(text: str) -> int:
     """Parse a count of smallest units. Raises InvalidInput unless it is an integer."""
     whole, _, fraction = _number(text).partition(".")
     if fraction:
-        why = "it counts in smallest units, which have no fractions"
-        hint = "1.50 of money with two decimals are 150 units"
+        why = "this value counts smallest units, which have no fractions"
+        hint = "For money with two decimals, 1.50 is 150 units"
         raise InvalidInput(f"{text!r} is not an amount here", why=why, hint=hint, code="bad_amount")
     return _counted(whole, text)
 

@@ -16,7 +16,7 @@ def read_price(given: str | int, say: Say = silent) -> int:
     """Return a price as it is encoded. An integer counts whole currency units. Raises ValueError."""
     found = _PRICE.fullmatch(narrow(str(given)))
     if found is None:
-        raise ValueError("a price has at most 12 digits, then a point and at most 8 decimals")
+        raise ValueError("a price must have at most 12 digits before the point and at most 8 after it")
     return int(found[1].replace(",", "")) * PRICE_SCALE + int((found[2] or "").ljust(PRICE_DECIMALS, "0"))
 
 

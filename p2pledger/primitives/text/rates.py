@@ -27,10 +27,10 @@ def read_rate(given: str | int, say: Say = silent) -> int:
         return given
     found = _RATE.fullmatch(narrow(given))
     if found is None:
-        raise ValueError("a rate has a point before its decimals, at most seven of them, and ends in %")
+        raise ValueError("a rate must end in %, and have at most seven decimals after a point, as in 2.5%")
     rate = int(found[2]) * _PERCENT + int((found[3] or "").ljust(7, "0"))
     if rate > NO_RATE:
-        raise ValueError("a rate is between -1000% and 1000%")
+        raise ValueError("a rate must be between -1000% and 1000%")
     return NO_RATE + (-rate if found[1] == "-" else rate)
 
 

@@ -151,7 +151,7 @@ class Table:
             why = f"{other} has a different decimal mark from {cell} in line {line}"
             raise self.fault(other_line, why, _POINT_OR_COMMA)
         if doubt is not None and not seen:
-            hint = "Write it without thousands, or with a fourth decimal" if doubtful else _POINT_OR_COMMA
+            hint = "Write it without a thousands separator, or with a fourth decimal" if doubtful else _POINT_OR_COMMA
             raise self.fault(doubt[0], f"{doubt[1]} is ambiguous: its separator may mark decimals or thousands", hint)
         return next(iter(seen), ".")
 

@@ -63,9 +63,9 @@ def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput
         raise error("the file is empty", where=where, hint="Save or fetch it again", code=code)
     text = text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n").translate(_SPACES)
     if "\0" in text:
-        why = "it holds a zero byte, which no text has: it is another kind of file, or damaged"
+        why = "it contains a zero byte, so it is a binary file or is damaged"
         place = _place(where, text[: text.index("\0")])
-        raise error("this is not a text", where=place, why=why, hint=_SAVE_AS_UTF8, code=code)
+        raise error("this is not a text file", where=place, why=why, hint=_SAVE_AS_UTF8, code=code)
     return text
 
 
@@ -75,7 +75,7 @@ def encoding_of(
     """Return the encoding that a file's first 4 KiB show, and the length of its byte-order mark."""
     for begins, what in _OTHERS:
         if beginning.startswith(begins):
-            raise error("this is not a text", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8, code=code)
+            raise error("this is not a text file", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8, code=code)
     for mark, marked in _MARKS:
         if beginning.startswith(mark):
             return marked, len(mark)

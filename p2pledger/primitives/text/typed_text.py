@@ -44,7 +44,7 @@ def plain_number(text: str, point: str = ".") -> str:
     given = narrow(text)
     found = _NUMBERS[point].fullmatch(given)
     if found is None or not re.search(r"\d", given):
-        raise ValueError(f"{text.strip()!r} is no number")
+        raise ValueError(f"{text.strip()!r} is not a number")
     sign, plain, grouped, _, fraction = found.groups()
     whole = (plain or re.sub(r"\D", "", grouped or "")).lstrip("0") or "0"
     return f"{sign}{whole}{'.' if fraction else ''}{fraction or ''}"

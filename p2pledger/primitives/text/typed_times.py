@@ -95,7 +95,7 @@ def read_time_of_day(given: str | int, say: Say = silent) -> int:
         if text[0] == "0" and len(text) > 1:
             raise ValueError(f"{text} may be a time or a number of minutes: write it with a colon")
         if number > 1_440:
-            raise ValueError(f"{text} is more than the minutes of a day")
+            raise ValueError(f"{text} is more than the number of minutes in a day")
         say(f"{text} was taken as {time_of_day_text(number)}, counted in minutes from midnight")
         return number
     found = _TIME_OF_DAY.fullmatch(text)

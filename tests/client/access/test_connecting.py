@@ -82,7 +82,7 @@ async def test_a_market_is_traded_on_as_people_speak_of_it(tmp_path: Path) -> No
             assert (await ledger.transfer("broker-3", "broker-1", BOND, 1)).ok
             with pytest.raises(InvalidInput, match="broker-1 has to sign"):
                 await ledger.transfer("broker-1", "broker-3", BOND, 1)
-        with pytest.raises(InvalidInput, match="not clear where to connect"):
+        with pytest.raises(InvalidInput, match="connection arguments are incomplete"):
             async with p2pledger.connect(host=host, port=port):
                 pass
         nursery.cancel_scope.cancel()

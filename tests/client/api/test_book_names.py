@@ -50,7 +50,7 @@ def test_a_replacement_keeps_the_terms_that_it_does_not_give():
     assert (new.by, new.account, new.expires_ms) == (SSE, old.by, 0)
     assert made(node, "cancel_trading_order", NAMES, order=old.id.hex()[:8]).by == old.by
     enter(world, ask("alice", 1, 100, reference="A-1"))
-    with pytest.raises(InvalidInput, match="A-1 names several trading orders"):
+    with pytest.raises(InvalidInput, match="A-1 matches several trading orders"):
         made(Node(world), "cancel_trading_order", NAMES, order="A-1", by="alice")
 
 

@@ -130,6 +130,6 @@ async def test_a_call_with_a_duration_can_be_repeated_after_a_restart(tmp_path):
         for _ in range(2):
             async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
                 outcomes.append((await ledger.do("place_offer", **offer, expires_ms="1h", once="T-1")).check())
-                with pytest.raises(InvalidInput, match="was signed for something else"):
+                with pytest.raises(InvalidInput, match="was already used for a different transaction"):
                     await ledger.do("place_offer", **offer, expires_ms="2h", once="T-1")
         assert outcomes[0] == outcomes[1]

@@ -161,7 +161,7 @@ async def test_a_program_that_died_finds_its_orders_in_the_outbox(tmp_path: Path
     identifier, data = signed(GENESIS, 7, Issue(CASH, BANK, 5))
     before = Outbox(path)
     await before.keep([Kept(identifier, data)])
-    with pytest.raises(InvalidInput, match="another program uses this outbox"):
+    with pytest.raises(InvalidInput, match="another process is using this outbox"):
         Outbox(path)
     before.close()
     with path.open("ab") as file:
@@ -186,7 +186,7 @@ async def test_an_outbox_keeps_what_is_open_and_refuses_other_files(tmp_path: Pa
     assert again.transactions == {identifier: orders[identifier] for identifier in others}
     again.close()
     (tmp_path / "letter").write_text("Dear Sir or Madam, please find enclosed")
-    with pytest.raises(BadConfiguration, match="this is not an outbox"):
+    with pytest.raises(BadConfiguration, match="this file is not an outbox"):
         Outbox(tmp_path / "letter")
     assert (tmp_path / "letter").read_text().startswith("Dear Sir")
 
@@ -206,7 +206,7 @@ async def test_a_name_that_an_earlier_program_gave_keeps_its_one_outcome(tmp_pat
             asked = await ledger.do("issue", asset="CNY@BANK", target="bank", amount="0.05", once="T-17")
             assert asked.check().id == identifier
             assert (await client.transact([order], BANK, [BANK_KEY], once="T-17")).check().id == identifier
-        with pytest.raises(InvalidInput, match="was signed for something else"):
+        with pytest.raises(InvalidInput, match="was already used for a different transaction"):
             await client.transact([Issue(CASH, BANK, 6)], BANK, [BANK_KEY], once="T-17")
         assert await issued(client) == 1_000_005
 
@@ -226,7 +226,7 @@ async def test_an_order_is_signed_once_whoever_asks_and_however_often(tmp_path: 
             async with trio.open_nursery() as nursery:
                 for _ in range(5):
                     nursery.start_soon(issue, client, 5)
-            with pytest.raises(InvalidInput, match="'T-17' was signed for something else"):
+            with pytest.raises(InvalidInput, match="'T-17' was already used for a different transaction"):
                 await issue(client, 6)
         async with connect(server, GENESIS) as client:
             client.keep_outbox(path)

@@ -245,7 +245,7 @@ async def test_no_proof_of_absence_shows_a_row_of_others(configs: list[ServerCon
         for table, row_key in ((Table.HOLDINGS, holding_key(CASH, CAROL)), (Table.REPLAY, bytes(40))):
             async with session(server, AUDITOR) as auditor:
                 assert await proved(auditor, table, row_key) is None
-            with pytest.raises(RequestFailed, match="it would show another"):
+            with pytest.raises(RequestFailed, match="which would reveal another row"):
                 await proved(carol, table, row_key)
         assert await proved(carol, Table.INSTRUMENTS, CASH) is None, "that table is public"
         assert await proved(carol, Table.ACCOUNTS, CAROL) is not None

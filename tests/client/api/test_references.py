@@ -121,7 +121,7 @@ def test_an_account_needs_twelve_digits_and_no_name_can_capture_them() -> None:
     assert made(node, "transfer", target=digits, **gift).target == BOB
     with pytest.raises(InvalidInput, match="there is no account"):
         made(node, "transfer", target=digits[:11], **gift)
-    with pytest.raises(InvalidInput, match="names several accounts"):
+    with pytest.raises(InvalidInput, match="matches several accounts"):
         made(node, "transfer", replace(PARTIES, accounts={"alice": ALICE, digits: ALICE}), target=digits, **gift)
 
 
@@ -136,7 +136,7 @@ def test_a_node_key_is_named_by_a_prefix() -> None:
     keys = bytes(31) + b"\1", bytes(5) + b"\1" * 27
     names = replace(PARTIES, nodes=dict(zip(keys, "AB", strict=True)))
     assert made(crowded()[0], "stake", names, account="alice", amount="1", key=keys[1].hex()[:12]).key == keys[1]
-    with pytest.raises(InvalidInput, match="names several keys"):
+    with pytest.raises(InvalidInput, match="matches several keys"):
         names.node_key("00000000")
 
 
@@ -153,7 +153,7 @@ def test_a_reference_that_copies_a_prefix_captures_no_command() -> None:
     digits = wanted.id.hex()[:16]
     node = market_with(("alice", wanted), ("carol", instruct("carol", dvp("carol", "bob"), "bob", reference=digits)))
     node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
-    with pytest.raises(InvalidInput, match="names 2 instructions"):
+    with pytest.raises(InvalidInput, match="matches 2 instructions"):
         made(node, "affirm", account="bob", instruction=digits, legs="00" * 32)
 
 
@@ -163,7 +163,7 @@ def test_a_short_reference_never_names_the_instruction_that_begins_with_it() -> 
     wanted = instruct("alice", dvp(), "bob", reference=digits)
     node = market_with(("alice", other), ("alice", wanted))
     node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
-    with pytest.raises(InvalidInput, match="names 2 instructions"):
+    with pytest.raises(InvalidInput, match="matches 2 instructions"):
         made(node, "cancel", by="alice", instruction=digits)
 
 
@@ -206,7 +206,7 @@ def test_a_contract_is_named_by_its_reference() -> None:
     assert made(Node(world), "end_contract", contract="贷款 7").contract == loans[0].id
     assert trio.run(identifier_named, Node(world), "contract", "123456") == loans[1].id
     for text, error in (
-        ("twice", "names several contracts"),
+        ("twice", "matches several contracts"),
         ("贷款", "no such contract"),
         ("PAM", "no such contract"),
     ):
@@ -229,7 +229,7 @@ def test_a_seizure_takes_what_positions_print() -> None:
 
 def test_a_fulfilment_without_signers_says_so() -> None:
     node, pairs = crowded()
-    with pytest.raises(InvalidInput, match="nobody is named to sign"):
+    with pytest.raises(InvalidInput, match="no signer is given"):
         trio.run(signed_by, node, [NAMES["fulfil_escrow"](pairs["return_escrow"][0].id)], (), PARTIES)
 
 

@@ -70,7 +70,7 @@ async def test_every_spelling_means_what_the_whole_directory_says():
                 await give(ledger, lookalike)
             assert unknown.value.code == "unknown_account"
         await register(setup, alice[:16])
-        with pytest.raises(InvalidInput, match="names several accounts"):
+        with pytest.raises(InvalidInput, match="matches several accounts"):
             await give(ledger, alice[:16])
 
 

@@ -130,7 +130,7 @@ def test_a_connection_for_asyncio_opens_within_the_callers_allow_stale():
         yield from ()
 
     async def main():
-        with p2pledger.allow_stale(), pytest.raises(InvalidInput, match="where to connect"):
+        with p2pledger.allow_stale(), pytest.raises(InvalidInput, match="connection arguments are incomplete"):
             async with aio.connect(keys=keys()):
                 pass
 

@@ -21,7 +21,7 @@ FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
     [
         ("@external\ndef f():\n    self.x = 1  # \x1b[2J\n", r"jar, line 3: self.x = 1  # \\x1b\[2J"),
         (f'"""\n@custom:units amount: cash\n"""\n{FUNCTION}', "amount in f has no unit: cash is not"),
-        (f'"""\n@custom:units amuont: price\n"""\n{FUNCTION}', "names amuont, which is no number"),
+        (f'"""\n@custom:units amuont: price\n"""\n{FUNCTION}', "names amuont, which is not a numeric parameter"),
         (f'"""\n@custom:units amount: price; amount: rate\n"""\n{FUNCTION}', "gives amount two units"),
         (FUNCTION.replace("pass", '"""\n    @custom:units amount: price\n    """\n    pass'), "first docstring"),
         (

@@ -87,11 +87,11 @@ def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
     [
         (of("uint256", "money"), "1.005", "ambiguous amount"),
         (of("uint256", "money"), 1.5, "a float is not exact"),
-        (of("uint256", "other"), "1", "names no known asset"),
+        (of("uint256", "other"), "1", "does not name a known asset"),
         (of("uint256"), "1.50", "declares no unit"),
         (of("uint8"), 256, "out of the range"),
         (of("uint256"), Decimal("1e999999999"), "out of range"),
-        (of("uint256", "rate"), "80", "ends in %"),
+        (of("uint256", "rate"), "80", "must end in %"),
         (of("uint256", "time"), "30", "write a date"),
         (of("uint256", "time"), datetime(2027, 1, 1, 9), "lacks its offset"),  # noqa: DTZ001
         (of("address"), "anne", "Did you mean ann"),

@@ -72,7 +72,7 @@ async def test_replicas_apply_concurrent_entries_in_one_order(ledger, channel):
         assert [entry.position for entry in one.machine.entries] == list(range(1, 301))
     async with replicate(ledger, Journal(), **channel) as follower:
         assert follower.machine.entries == one.machine.entries
-        with pytest.raises(InvalidInput, match="only follows"):
+        with pytest.raises(InvalidInput, match="is read-only"):
             await follower.submit(b"")
 
 
@@ -152,7 +152,11 @@ async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, cha
         async with replicate(ledger, Journal(), **channel, by="broker-2") as first:
             assert await first.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 5)) == b"1"
         monkeypatch.setattr(Link, "append", append_and_release)
-        with nullcontext() if amount == 5 else pytest.raises(InvalidInput, match="'T' was signed for something else"):
+        with (
+            nullcontext()
+            if amount == 5
+            else pytest.raises(InvalidInput, match="'T' was already used for a different transaction")
+        ):
             assert await lagging.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, amount)) == b"1"
         assert lagging.machine.lines == [b"ticket"]
     assert (await ledger.holdings("broker-2"))[CASH] == before - 5
@@ -299,7 +303,7 @@ async def test_only_the_replica_that_differs_from_the_majority_stops(ledger, cha
             await one.submit(b"a")
             await one.submit(b"b")
         await run_skewed()
-        assert stopped == ["2 of 3 witnesses agree on another"] * 2
+        assert stopped == ["2 of 3 witnesses agree on a different state"] * 2
         for _ in range(3):  # A false digest counts once, however often it is published.
             await ledger.market.append_entry(
                 **channel, by="broker-3", header="f4", data=(2).to_bytes(8).hex() + "0" * 64

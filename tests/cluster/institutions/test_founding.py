@@ -98,10 +98,10 @@ def test_bad_founding_files_are_refused_by_field(drafted: Market) -> None:
         ("epoch_blocks = 20", "epoch_blocks = 0", "epoch_blocks must be a positive integer"),
         ("weight = 1", 'weight = "1"', "weight of Alpha must be a whole number"),
         ('["bank"]', '["banks"]', "Did you mean bank?"),
-        ("中央结算", "Alpha", "2 founders are called Alpha"),
-        (bank.node_key, alpha.node_key, 'Alpha and Bank "B" both have the key'),
-        (bank.address, alpha.address, "both have the address"),
-        (alpha.member_key, "12", "the member_key of Alpha is no key"),
+        ("中央结算", "Alpha", "2 founders have the same name Alpha"),
+        (bank.node_key, alpha.node_key, 'Alpha and Bank "B" have the same key'),
+        (bank.address, alpha.address, "have the same address"),
+        (alpha.member_key, "12", "the member_key of Alpha is not a valid key"),
     ):
         drafted.founding.write_text(text.replace(old, new), "utf-8")
         done = p2pledger("genesis", "show", drafted.founding)
@@ -115,7 +115,7 @@ def test_init_writes_nothing_for_bad_input_and_overwrites_nothing(market: Market
     key = market.init("A")["node_key"]
     assert market.tried("A", "node", "init", "A", "--kind", "client").code == 2
     assert Institution.load(market.home / "A").keypairs()[1].public_key.hex() == key
-    assert "not a cluster" in market.tried("A", "cluster", "up").talk
+    assert "not to a local cluster" in market.tried("A", "cluster", "up").talk
 
 
 def test_the_signed_text_never_changes() -> None:

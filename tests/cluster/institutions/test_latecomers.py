@@ -88,7 +88,7 @@ def test_options_without_effect_are_named(market: Market) -> None:
     for who, command, code, said in (
         ("B", "node init B --kind client --index", 0, "--index has no effect"),
         ("B", f"node join {market.network} --keep 5", 0, "--keep has no effect"),
-        ("C", "node init C --kind reader --register X", 2, "keeps no register"),
+        ("C", "node init C --kind reader --register X", 2, "cannot keep a register"),
         ("D", "cluster up --no-explorer --set delegates=3", 2, "delegates has no effect under simplex"),
         ("A", f"proposal make --set least_fee=0 --by A --simulate --draft {draft}", 2, "exclude each other"),
         ("", f"genesis draft {draft} {card} --name m --set slot_ms=7", 0, "slot_ms has no effect under simplex"),

@@ -156,7 +156,7 @@ def test_a_regulator_joins_when_no_founder_validates_any_more(market: Market) ->
     pay(market, "A", "A", "R", 3)
     assert market.at("B", "block", "show", market.healthy("B")["height"])["proposer"] == "B"
     pay(market, "R", "R", "B", 1)  # Its own node takes nothing, so this goes to B.
-    assert "takes no submissions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
+    assert "does not accept transactions" in market.tried("R", "tx", "transfer", "R", "B", CASH, 1, "--node", "R").talk
     with sync.connect(market.home / "S") as ledger:
         eventually(lambda: ledger.holdings("B"))
     assert votes_of(market, "R") == votes_of(market, "S") == 0
@@ -269,7 +269,7 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     votes.write_bytes(old_votes)
     market.start("copy")
     assert market.nodes["copy"].wait(PATIENCE_S) == 3
-    assert "an older vote log was put back" in market.said("copy")
+    assert "vote log was replaced by an older copy" in market.said("copy")
     assert "cannot be undone" in market.tried("copy", "node", "rekey").talk
     new_key = market.at("copy", "node", "rekey", "--yes")["node_key"]
     assert new_key in (market.home / "copy" / "admission.toml").read_text()

@@ -129,7 +129,13 @@ def test_honest_books_add_up(market: Market) -> None:
 def test_money_from_nowhere_is_found(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(BOND, BOB), Holding(1_001).encode())
     [finding] = check_conservation(market.version)
-    assert finding == Finding(BOND, None, "holdings are not issued less redeemed, and in less out", 3_000, 3_001)
+    assert finding == Finding(
+        BOND,
+        None,
+        "the holdings do not equal units issued minus redeemed, plus units transferred in minus out",
+        3_000,
+        3_001,
+    )
 
 
 def test_a_lock_without_cover_is_found(market: Market) -> None:

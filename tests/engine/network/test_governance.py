@@ -106,7 +106,7 @@ def test_juno_964_an_old_validator_halts_at_the_voted_height_however_often_it_is
     assert len(network.halted) >= 5
     for number, halt in network.halted:
         assert (number, halt.code) == (3, "unknown_rules")
-        assert f"height {first} is executed by rules version {NEWEST_RULES + 1}" in halt.sentence
+        assert f"height {first} needs rules version {NEWEST_RULES + 1}" in halt.sentence
     network.old = ()
     network.crash(3)
     network.restart(3)

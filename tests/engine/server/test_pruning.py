@@ -164,7 +164,7 @@ async def test_a_pruned_node_with_forged_snapshots_does_not_start(tmp_path: Path
     config = grown(tmp_path)
     prune_directory(config.directory, 1)
     forge_snapshots(config)
-    assert "does not lead to the state root" in audit(config).findings[0]
+    assert "does not match the state root" in audit(config).findings[0]
     with trio.fail_after(30), pytest.raises(NodeStopped, match="no usable snapshot"):
         await serve(config)
 
@@ -327,7 +327,7 @@ def test_a_copy_of_the_vote_log_and_its_side_files_is_noticed(tmp_path: Path) ->
     require_newest_votes(folder, 9)
     for path, data in copies.items():
         path.write_bytes(data)
-    with pytest.raises(BadConfiguration, match="older vote log"):
+    with pytest.raises(BadConfiguration, match="vote log was replaced by an older copy"):
         require_newest_votes(folder, 5)
 
 

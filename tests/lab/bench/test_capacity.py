@@ -453,7 +453,10 @@ def test_blocks_that_come_by_luck_are_judged_by_who_knows_them() -> None:
     assert row["stale_share"] == pytest.approx(stale_share(THREE, 10_000), abs=1e-5)
     assert (row["passed"], row["why"]) == (True, "")
     slow = luck_of([won_by_luck(0.05, THREE)], 100_000, 0)
-    assert slow["why"] == "90 % do not know a block before the next; more than 1 % of the blocks have a competing block"
+    assert (
+        slow["why"] == "90 % of the network does not receive a block before the next one; "
+        "more than 1 % of the blocks have a competing block"
+    )
     # A block that one of three never got: 90 % never knew it, and its rivals cannot be told.
     lost = luck_of([won_by_luck(10.0, THREE[:2])], 100_000, 0)
     assert (lost["d90_ms"], lost["stale_share"], lost["passed"]) == (None, None, False)

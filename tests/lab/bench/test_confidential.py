@@ -18,6 +18,6 @@ def test_trades_settle_from_a_file_of_proofs_that_grows(tmp_path):
 
 def test_another_file_is_not_overwritten(tmp_path):
     (other := tmp_path / "notes.txt").write_text("mine\n")
-    with pytest.raises(InvalidInput, match="no file of prepared proofs"):
+    with pytest.raises(InvalidInput, match="not a file of prepared proofs"):
         trio.run(measure, 1.0, 1.0, 1, other, print)
     assert other.read_text() == "mine\n"

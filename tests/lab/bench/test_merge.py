@@ -73,7 +73,7 @@ def test_one_late_or_wrong_generator_leaves_no_figures(tmp_path: Path, changes: 
 @pytest.mark.parametrize(
     ("generator", "changes", "what"),
     [
-        (1, {}, "generator 1 is there twice"),
+        (1, {}, "generator 1 appears twice"),
         (2, {"load": {"genesis_hash": "cc"}}, "different networks"),
         (2, {"first_block": "cc"}, "different networks"),
         (2, {"load": {"generators": 2}}, "the number of generators is 3 and 2"),

@@ -69,7 +69,7 @@ def test_another_schema_is_refused_by_name(tmp_path: Path) -> None:
     results(tmp_path / "r", run("fixed:10", [5]))
     path = tmp_path / "r" / "manifest.json"
     path.write_text(path.read_text().replace("results/1", "results/9"))
-    with pytest.raises(InvalidInput, match="results/9, this program reads") as caught:
+    with pytest.raises(InvalidInput, match="results/9, but this release reads") as caught:
         Results.open(tmp_path / "r")
     assert caught.value.code == "foreign_schema"
     path.write_text("{")

@@ -76,7 +76,7 @@ async def test_a_file_that_is_too_short_for_what_falls_due_is_refused(tmp_path: 
     path = tmp_path / "trades.csv"
     row = "broker-1,broker-2,CNE100000007@CSDC,100,CNY@ICBC,5000\n"
     path.write_text("seller,buyer,asset,quantity,money,price\n" + 3 * row, encoding="utf-8")
-    with pytest.raises(InvalidInput, match="has 3 trades, and 20 are scheduled") as caught:
+    with pytest.raises(InvalidInput, match="has only 3 trades, but 20 are scheduled") as caught:
         await run_plan(Plan(f"file:{path}", "fixed:10", seconds=2, warmup_s=0), Silent())
     assert caught.value.hint.endswith("--seconds 0.3")
 

@@ -140,7 +140,7 @@ def test_a_function_of_ones_own_gives_the_trades(tmp_path: Path, monkeypatch: py
         ("my_trades.py:wrong", r"no broker is called 'nobody' \(in trade 1 of my_trades.py:wrong\)"),
         (
             "my_trades.py:pairs",
-            r"trade 1 of my_trades.py:pairs is a tuple. It takes \(world, random generator\) and yields",
+            r"trade 1 of my_trades.py:pairs is a tuple, not a Trade. It takes \(world, random generator\) and yields",
         ),
         ("my_trades.py:nothing", "gave no trades"),
         ("my_trades.py:broken", r"my_trades.py, line 28\): ZeroDivisionError"),

@@ -183,7 +183,7 @@ def exception_in_a_node(evidence: Evidence) -> None:
         (finalise_and_nullify, "votes", "both nullified and finalised in view 900"),
         (money_from_nowhere, "conservation", "the holdings of"),
         (holding_of_nothing, "conservation", "an asset that does not exist"),
-        (lock_without_holding, "conservation", "not the sum of its locks"),
+        (lock_without_holding, "conservation", "differs from the sum of its locks"),
         (forgotten_transaction, "validity", "other rows in table 8"),
         (notice_of_nothing, "validity", "the final chain says otherwise"),
         (notice_of_another_height, "validity", "the final chain says otherwise"),

@@ -150,9 +150,9 @@ def test_condensing_what_is_over_loses_no_outcome(faulty: tuple[int, ...]) -> No
 
 
 def test_what_cannot_be_asked() -> None:
-    with pytest.raises(ValueError, match="quorum alone"):
+    with pytest.raises(ValueError, match="quorum by themselves"):
         Model(faulty=(0, 1, 2))
-    with pytest.raises(ValueError, match="in their order"):
+    with pytest.raises(ValueError, match="need in_order"):
         Model(faulty=(0,), in_order=False, condensed=True)
 
 

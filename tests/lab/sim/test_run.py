@@ -220,6 +220,6 @@ def test_a_network_around_the_world_settles_and_comes_to_rest(seed: int) -> None
 
 def test_a_manifest_beyond_what_the_engine_assumes_is_refused() -> None:
     topology = Topology.parse("[network]\nlatency_ms = 251")
-    with pytest.raises(InvalidInput, match="pow assumes at most 250 ms"):
+    with pytest.raises(InvalidInput, match="pow assumes a delay of at most 250 ms"):
         run_seed(1, engine="pow", topology=topology)
     assert Run(calm(4), topology=topology).world.weather.latency("node-0", "node-1") == 251_000

@@ -112,15 +112,20 @@ def event(type_, **more):
 @pytest.mark.parametrize(
     ("type_", "changes", "entry", "says"),
     [
-        ("PAM", {}, event("PP", value=50), "'PP' of 2027-03-01 would have no effect.*take only AD"),
-        ("PAM", {"prepaymentEffect": "M"}, event("PP", value=-50), "not below zero"),
+        ("PAM", {}, event("PP", value=50), "'PP' of 2027-03-01 would have no effect.*accept only AD"),
+        ("PAM", {"prepaymentEffect": "M"}, event("PP", value=-50), "must not be negative"),
         ("PAM", {}, event("IP", value=5), "'IP' of 2027-03-01"),
-        ("OPTNS", {"optionExerciseType": "E"}, event("XD"), "take only AD"),
+        ("OPTNS", {"optionExerciseType": "E"}, event("XD"), "accept only AD"),
         ("CLM", {}, event("XD", value=50), "takes no value"),
         ("CEG", {}, event("CE", contractId="loan"), "contractPerformance"),
         ("PAM", {}, {"eventObserved": [{}]}, "Did you mean eventsObserved"),
-        ("PAM", {}, {"rateSpread": "0.01"}, "'rateSpread' would be ignored"),
-        ("PAM", {}, {"dataObserved": {"A": {"2027-03-01": 1, "2027-03-01T00:00:00": 2}}}, "two values for one time"),
+        ("PAM", {}, {"rateSpread": "0.01"}, "'rateSpread' is unknown, and would be ignored"),
+        (
+            "PAM",
+            {},
+            {"dataObserved": {"A": {"2027-03-01": 1, "2027-03-01T00:00:00": 2}}},
+            "two values for the same time",
+        ),
         (
             "OPTNS",
             {"contractStructure": [{"referenceRole": "UDL", "object": {"marketObjectCode": "A", "quantity": 100}}]},

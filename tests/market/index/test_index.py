@@ -196,10 +196,10 @@ async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_pa
         for height, statement in held.items():
             assert past.view("positions", (BANK,), height=height) == statement
             assert past.height_at(past.index.time_at(height) or 0) == height
-        with pytest.raises(NotKept, match="the newest there is") as refused:
+        with pytest.raises(NotKept, match="whose newest height is") as refused:
             past.view("positions", (BANK,), height=10**6)
         assert refused.value.height == past.index.height
-        with pytest.raises(NotKept, match="younger"):
+        with pytest.raises(NotKept, match="before the network's first block"):
             past.height_at(0)
         past.close()
 
@@ -233,6 +233,6 @@ async def test_an_index_answers_about_any_state_as_the_node_did(tmp_path: Path) 
                     with pytest.raises(RequestFailed) as caught:
                         await past.query("at", height, kind, ())
                     assert caught.value.code == code
-                with pytest.raises(RequestFailed, match="the newest there is") as caught:
+                with pytest.raises(RequestFailed, match="whose newest height is") as caught:
                     await past.query("at", 10**6, "supply", ())
                 assert caught.value.code == "unknown_height"

@@ -204,7 +204,7 @@ def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resume
     assert read(days, "trades", last=old, directory=node) == read(days, "trades", last=old)
     genesis, is_left, starts = load_genesis(node), True, 0
     while is_left:
-        with pytest.raises(InvalidInput, match="no business causes yet"):
+        with pytest.raises(InvalidInput, match="does not yet record the business cause"):
             read(days, "postings", last=old, directory=node)
         with (
             closing(Finals(node, genesis.network_id, NODE_KEY.public_key)) as finals,

@@ -54,7 +54,7 @@ def test_a_forged_register_is_found(export: Callable[..., Path], verify: Command
     options = ("--at", 15) if by_ledger else ("--at", 70, "--proofs")  # Proofs have to show changes of epoch.
     file = export("register", "--asset", CASH, "--format", "jsonl", *options)
     if by_ledger:
-        assert "neither the table ledger nor proofs" in verify().data
+        assert "neither the 'ledger' table nor proofs" in verify().data
         export("ledger", "--to", 15)
     done, true = verify(), file.read_bytes()
     assert (done.code, "all rows" if by_ledger else f"all holders of {CASH}") == (

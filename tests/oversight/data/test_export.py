@@ -126,7 +126,7 @@ def test_a_member_of_a_closed_network_gets_what_concerns_it(run: Command) -> Non
         (["blocks", "--from", "soon"], 2, "not a height or a time"),
         (["ledger", "--as", "broker-1"], 2, "may not read the whole ledger"),
         (["ledger", "--asset", BOND], 2, "cannot be filtered"),
-        (["movements", "--proofs"], 2, "Export the table ledger"),
+        (["movements", "--proofs"], 2, "Export the 'ledger' table"),
     ],
 )
 def test_bad_input(run: Command, arguments: list[str], code: int, talk: str) -> None:

@@ -275,7 +275,7 @@ def test_another_network_chain_filter_or_kind_of_export_is_refused(days: Trading
         assert f"block of height {days.world.height} is not in this index" in refusal(other, out)
     with closing(Past.beside(days.directory)) as past:
         source = Source(past, Selection(0, 5))
-        with pytest.raises(InvalidInput, match="followed data set"):
+        with pytest.raises(InvalidInput, match="written with --follow"):
             list(export(source, TABLES["movements"], out, "parquet"))
         list(export(source, TABLES["legs"], plain, "csv"))
     assert "legs/" in refusal(days, plain)

@@ -93,7 +93,7 @@ def test_a_moment_that_has_not_come_is_refused(story) -> None:
         for option in ("at", "since"):
             with pytest.raises(InvalidInput, match=f"{text} is {error}"):
                 pfmi.disclose(market.directory, **{option: text})
-    with pytest.raises(InvalidInput, match=f"is after height {first.height}, which is disclosed"):
+    with pytest.raises(InvalidInput, match=f"is after height {first.height}, at which the disclosure is made"):
         pfmi.disclose(market.directory, at=first.height, since=last.height)
     done = market.run("report", "pfmi", "--at", 9_999_999, "--json")
     assert (done.code, done.values["code"]) == (2, "bad_time")
@@ -183,7 +183,8 @@ def test_the_page_keeps_names_as_text_and_marks_the_operators_part(story, tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("text", "error"), [("principle_25 = 'x'", "not a question"), ("contact = 1", "must be a text"), ("=", "not TOML")]
+    ("text", "error"),
+    [("principle_25 = 'x'", "not a question"), ("contact = 1", "must be a string"), ("=", "not TOML")],
 )
 def test_a_wrong_operator_file_is_refused(tmp_path: Path, text: str, error: str) -> None:
     (tmp_path / "own.toml").write_text(text)

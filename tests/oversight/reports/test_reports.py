@@ -114,7 +114,7 @@ def test_a_supplement_completes_a_transaction_report(market: Market, tmp_path: P
         ("trade,f28\n,2026-02-30T10:15:00Z", "column f28"),
         ("trade,f28\n,2026-03-02 10:15", "lacks its offset"),
         ("trade,capacity\n,DEAL", "column 'capacity'"),
-        ("trade,f29\nA,DEAL\nA,AOTC", "A is there twice"),
+        ("trade,f29\nA,DEAL\nA,AOTC", "A appears twice"),
     ):
         path.write_text(text)
         done = market.run("report", "transactions", "--supplement", path)

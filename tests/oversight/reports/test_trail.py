@@ -155,7 +155,7 @@ def test_a_block_that_changed_a_holding_cannot_be_left_out(proof: bytes) -> None
     moving = [each for each in records if each[0] == "step" and any(table == 3 for table, _ in each[2])]
     assert len(moving) >= 4
     for step in moving:
-        with pytest.raises(PeerFault, match="left out"):
+        with pytest.raises(PeerFault, match="omits"):
             check_trail(rewritten([each for each in records if each is not step]))
 
 

@@ -184,7 +184,7 @@ def test_both_sides_of_a_matched_trade_share_their_row(desk: Desk) -> None:
     onward = replace(desk.trade, id=bytes(32), seller=desk.trade.buyer, buyer="broker-3", quantity=Decimal(1))
     lines = desk.completed("trade,f28,f33\nB-1,2026-03-02T10:15:00Z,99", desk.trade, onward)
     assert [(each.f28_trading_time, each.f33_price) for each in lines] == [("2026-03-02T10:15:00Z", 99)] * 2
-    with pytest.raises(InvalidInput, match="gives field 30 of one"):
+    with pytest.raises(InvalidInput, match="field 30 can apply to only one"):
         desk.completed("trade,f30\nB-1,7", desk.trade, onward)
 
 

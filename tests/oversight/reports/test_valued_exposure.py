@@ -75,7 +75,7 @@ def test_a_price_in_one_currency_is_not_taken_for_another():
     publish(world, "sse", [DOLLAR, CASH], "8")
     [line] = valued(world, *lines, money=DOLLAR).lines
     assert (line.gross, line.unvalued) == (16, (BOND,))
-    with pytest.raises(InvalidInput, match="need a money"):
+    with pytest.raises(InvalidInput, match="needs a currency"):
         valued(world, *lines, money=BOND)
 
 

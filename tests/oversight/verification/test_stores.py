@@ -87,7 +87,7 @@ def test_a_changed_transaction_is_found_by_its_signature(cluster: Path) -> None:
     rewrite(cluster, BATCHES, change)
     [finding] = audited(cluster).findings
     assert "at height 1" in finding
-    assert "is not valid" in finding or "another one" in finding
+    assert "is not valid" in finding or "a different batch" in finding
 
 
 def test_a_changed_outcome_is_found_by_executing_again(cluster: Path) -> None:

@@ -189,7 +189,7 @@ def test_a_clawback_does_not_free_the_rest_of_a_frozen_note():
     line = NoteLine(bytes(32), seal(Contents.new(ticket, 9), keys), b"", keys, 1, 1, (bytes(32),))
     terms = asset_id(BOND), [RegisterEntry(line, key, ticket, 9)]
     assert [order.spared for order in seizures(*terms, 9, (bytes(32),) * 2, bytes(32), bytes(32))] == [0]
-    with pytest.raises(InvalidInput, match="rest of a frozen note"):
+    with pytest.raises(InvalidInput, match="part of a frozen note"):
         seizures(*terms, 8, (bytes(32),) * 2, bytes(32), bytes(32))
 
 

@@ -293,7 +293,9 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
             known = json.loads(link("describe", f"{other}.description", "--json", ledgers=other))["genesis_hash"]
             voting = f"{other}.description", "--by", "CCDC", "--genesis-hash"
             assert "another network" in link("propose", *voting, "0" * 64, "--name", other, code=2, ledgers=own)
-            assert "would vote on it" in link("propose", *voting, known, "--name", other, code=2, ledgers=other)
+            assert "describes your own network" in link(
+                "propose", *voting, known, "--name", other, code=2, ledgers=other
+            )
             link("propose", *voting, known, "--name", other, ledgers=own)
             if own == "b":
                 assert "Warning: the link of b to a is missing" in link("terms", "early", *legs)
@@ -332,7 +334,7 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
         assert f"broker-1 delivers 50 {BOND}" in link("trades", "broker-1")
         assert "settling" in link("earmark", "one", "--by", "broker-2")
         assert json.loads(link("finish", trade[:12], "--json"))["status"] == "settled"
-        assert "has voted" in link("refuse", "one", "--by", "broker-1", code=2)
+        assert "has already voted" in link("refuse", "one", "--by", "broker-1", code=2)
 
         link("terms", "two", *legs)
         link("earmark", "two", "--by", "broker-1")

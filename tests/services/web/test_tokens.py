@@ -198,7 +198,7 @@ def test_the_operators_session_with_the_node_tells_a_reader_no_more_than_its_own
     proofs = [web.ask(f"/api/v1/proofs/holdings/{each.hex()}/{CNY}", **issuer)[0] for each in (second, empty)]
     assert [response.status for response in proofs] == [200, 403]
     # And to the account's own keys it would show the holding of a neighbour.
-    assert "would show another" in web.get(f"proofs/holdings/{empty.hex()}/{CNY}", status=403, **own)["detail"]
+    assert "would reveal another row" in web.get(f"proofs/holdings/{empty.hex()}/{CNY}", status=403, **own)["detail"]
 
     # The owner of an account signs its porting first, and would pay the fee.
     port = {"account": second.hex(), "custodian": "broker-4", "policy": f"1 of {key.hex()}"}

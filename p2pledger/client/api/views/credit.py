@@ -35,7 +35,7 @@ class CreditViews(Views):
             )
         answer = await self._reply(ChecksAnswer, "check", venue, *columns)
         if (len(answer.verdicts), len(answer.amounts)) != (count, 8 * count):
-            raise self._broken(f"{count} checks were answered with columns of another length")
+            raise self._broken(f"the node's answer to {count} checks has the wrong number of results")
         return answer
 
     @checked

@@ -242,13 +242,15 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     proof.integer("confirm_from")
     commitment, reveal = proof.binary("commitment", 32), proof.binary("reveal", most=32)
     if slot <= before.slot:
-        raise PeerFault(f"slot {slot} is not after that of the parent", code="bad_slot")
+        raise PeerFault(f"the block's slot {slot} is not later than its parent's slot", code="bad_slot")
     if before.producer(slot) != key:
         raise PeerFault(f"slot {slot} belongs to another delegate", code="wrong_order")
     due = before.reveal_due(key, slot)
     opened = tagged_hash(COMMITMENT_TAG, reveal) if reveal else None
     if opened != due or len(reveal) not in (0, 32):
-        raise PeerFault("a block must open the commitment that its delegate owes, and no other", code="bad_reveal")
+        raise PeerFault(
+            "the block's revealed secret does not match its delegate's previous commitment", code="bad_reveal"
+        )
 
     # A round that is over: its secrets make the seed; what was not opened in it never will be.
     round_number, epoch = slot // spec.parameters.delegates, before.epoch_of(slot)

@@ -130,7 +130,10 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
         raise PeerFault(f"block {header.height} is produced with a stake that does not exist", code="unknown_stake")
     stake = Stake.decode(row)
     if stake.key != header.proposer:
-        raise PeerFault(f"block {header.height} is produced with a stranger's stake", code="wrong_proposer")
+        raise PeerFault(
+            f"block {header.height} is produced with a stake that does not belong to its producer",
+            code="wrong_proposer",
+        )
     size = parameters.difficulty_window
     branch.put(Table.ENGINE, _WINDOW, _encoded(_extended(_window(branch, size), header.view, size)))
     modifiers = _modifiers(branch)

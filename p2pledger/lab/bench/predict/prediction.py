@@ -184,7 +184,11 @@ def check_cluster(
     )
     (row,) = rows_of([fresh_run("settling", asdict(plan), progress) for _ in range(runs)])
     if not row["correct"]:
-        raise P2PLedgerError(f"the cluster of {count} was not correct", why=row["faults"], code="prediction_failed")
+        raise P2PLedgerError(
+            f"the run on a cluster of {count} failed its correctness checks",
+            why=row["faults"],
+            code="prediction_failed",
+        )
     p50_ms = _percentile_ms(sample, 0.5)
     return ClusterCheck(
         count,

@@ -210,7 +210,7 @@ class _Campaign:
         for worker in self._workers:
             if worker.process.returncode is not None:
                 why = worker.last_line()
-                raise TimedOut(f"the process {worker.role} has ended by itself", why=why, code="worker_failed")
+                raise TimedOut(f"the process {worker.role} ended unexpectedly", why=why, code="worker_failed")
 
     async def _asked(self, ask: Callable[[], Awaitable[_T]]) -> _T:
         while True:
@@ -227,4 +227,4 @@ class _Campaign:
                 await trio.sleep(0.2)
             return
         why = self._workers[0].last_line()
-        raise TimedOut(f"waited {_PATIENCE_S:g} s in vain until {what}", why=why)
+        raise TimedOut(f"timed out after {_PATIENCE_S:g} s of waiting until {what}", why=why)

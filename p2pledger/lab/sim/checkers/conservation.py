@@ -67,6 +67,6 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
         if any(held_rows.values()):
             faults.append(f"{state.node} at height {state.height}: holdings of an asset that does not exist")
         if any(locked.values()):
-            what = "a locked amount is not the sum of its locks and encumbrances"
+            what = "a locked amount differs from the sum of its locks and encumbrances"
             faults.append(f"{state.node} at height {state.height}: {what}")
     return faults

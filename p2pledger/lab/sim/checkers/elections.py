@@ -348,13 +348,13 @@ def _confirmed(header: Any) -> range:
 def _statement(data: bytes) -> Any:
     """The fields of a vote (7), or a header and its seal (2). ValueError and its like for anything else."""
     if len(data) > 1024:
-        raise ValueError("a statement is too long")
+        raise ValueError("a signed message is too long")
     try:
         value = msgpack.unpackb(data, use_list=False)
     except msgpack.UnpackException as error:
         raise ValueError(str(error)) from None
     if pack(value) != data:
-        raise ValueError("a statement is not canonical")
+        raise ValueError("a signed message is not canonically encoded")
     if len(value) == 7:
         version, epoch, view, kind, block, signer, seal = value
         numbers, wide_fields = [version, epoch, view, kind, signer], [(block, 32), (seal, 64)]
@@ -366,7 +366,7 @@ def _statement(data: bytes) -> Any:
         wide_fields = [(network, 8), (parent, 32), (proposer, 32), *((root, 32) for root in roots), (seal, 64)]
         well_formed = version == 1 <= protocol and len(roots) == 4 and type(proof) is bytes and len(proof) <= 512
     if not well_formed or any(type(number) is not int or number < 0 for number in numbers):
-        raise ValueError("a statement has the wrong schema")
+        raise ValueError("a signed message has the wrong schema")
     if any(type(item) is not bytes or len(item) != width for item, width in wide_fields):
-        raise ValueError("a statement has the wrong schema")
+        raise ValueError("a signed message has the wrong schema")
     return value

@@ -64,7 +64,7 @@ def check_conservation(version: Readable) -> list[Finding]:
         total, flow = held.pop(asset, 0), flows.get(asset, Flow())
         expected = entry.circulating + flow.arrived - flow.departed
         if total != expected:
-            what = "holdings are not issued less redeemed, and in less out"
+            what = "the holdings do not equal units issued minus redeemed, plus units transferred in minus out"
             findings.append(Finding(asset, None, what, expected, total))
     crossed: dict[bytes, tuple[int, int]] = {}
     for asset, flow in flows.items():
@@ -72,7 +72,7 @@ def check_conservation(version: Readable) -> list[Finding]:
         crossed[instrument_of(asset)] = (before[0] + flow.arrived, before[1] + flow.departed)
     for instrument, (arrived, departed) in crossed.items():
         if arrived != departed:
-            what = "what came into the registers is not what went out of them"
+            what = "the units transferred into registers differ from the units transferred out of registers"
             findings.append(Finding(instrument + bytes(4), None, what, departed, arrived))
     for asset, total in held.items():
         findings.append(Finding(asset, None, "holdings of an unknown asset", 0, total))

@@ -41,7 +41,7 @@ def log_head(state: Readable, subject: bytes, reader: Reader) -> LogHead | None:
     The channel's members in the reader's state decide access.
     """
     if len(subject) <= 32 or b"\0" in subject[32:]:
-        raise NoAnswer("bad_arguments", "a channel is named by its owner's account and its name")
+        raise NoAnswer("bad_arguments", "a channel must be identified by its owner's account and its name")
     key = ChannelRow.key(subject)
     newest = reader.books.row(ChannelRow, key)
     if not _may_read(reader, subject[:32], newest):

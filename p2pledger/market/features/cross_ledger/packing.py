@@ -37,7 +37,7 @@ def pack_votes(ledger: bytes, headers: Sequence[bytes], certificate: bytes, rows
     for data in rows:
         table, key, proof = proofs.parse(data)
         if table != Table.LEDGER_LINKS or key[0] not in (VoteRow.kind, Checkpoint.kind):
-            raise PeerFault("the proof is of neither a vote nor a checkpoint", code="bad_proof")
+            raise PeerFault("the proof shows neither a vote nor a checkpoint", code="bad_proof")
         if proof.leaf is None or proof.leaf[0] != key:
             continue
         row, path, tables = proof.leaf[1], b"".join([STEP.pack(*step) for step in proof.path]), b"".join(proof.tables)
@@ -47,5 +47,5 @@ def pack_votes(ledger: bytes, headers: Sequence[bytes], certificate: bytes, rows
         elif row in _VOTES:
             votes.append(VoteProof(key[1:33], _VOTES[row], path))
         else:
-            raise PeerFault("the row is no vote", code="malformed")
+            raise PeerFault("the proved row is not a vote", code="malformed")
     return RelayVotes(ledger, tuple(headers), certificate, tables, tuple(votes), *checkpoint)

@@ -101,7 +101,7 @@ def cross_trade(read: Reading, fields: Fields) -> CrossTrade:
     trade = fields.binary("trade", 32)
     if (row := trade_of(read.books, trade)) is not None:
         if not _may_read(read, row):
-            raise read.scope.refusal("this trade, only the vote on it")
+            raise read.scope.refusal("this trade (only the ledger's vote on it is public)")
         return _described(read, row)
     if (refusal := read.books.row(Refusal, Refusal.key(trade))) is not None:
         return CrossTrade(trade, "refused", False, refusal.deadline_ms, 0, refusal.time_ms, "", (), ())

@@ -256,7 +256,9 @@ def draw(read: Reading, fields: Fields) -> Draw:
     identifier, after = fields.binary("offering", 32), cursor_of(fields)
     row = _row(read, identifier)
     if not row.secrets[1:] or not row.status.has_ended or row.status is Status.CANCELLED:
-        raise NoView("no_draw", f"offering {identifier.hex()[:16]} is {row.status.name.lower()}, without a draw")
+        raise NoView(
+            "no_draw", f"offering {identifier.hex()[:16]} has had no lottery draw: it is {row.status.name.lower()}"
+        )
     terms, found = row.terms, subscriptions(read.books, identifier, int.from_bytes(after[:8]))
     lines = (EntryLine(number, each.awarded > 0) for number, each in found if each.result is not Result.EXCLUDED)
     page, cursor = page_of(lines, lambda line: number_key(line.number), after, DRAW_PAGE)

@@ -124,7 +124,7 @@ class Tracer:
         if 0 < (at := _DATA_SIZE_AT.get(step.name, 0)) <= len(step.stack):
             self._words += min(step.stack[-at] // 32, _MAX_MEMORY_WORDS)
         if self._words > _MAX_WORDS:
-            raise NoView("too_large", "the stack or the call data of this run is too large to trace so many steps")
+            raise NoView("too_large", "the stack or the call data of this run is too large to trace this many steps")
         if len(self._steps) == TRACE_PAGE:
             raise PageFull
         if self._count > self._first:

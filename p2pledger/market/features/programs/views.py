@@ -68,7 +68,7 @@ def program_file(read: Reading, fields: Fields) -> ProgramFile:
     identifier, name = fields.binary("program", 32), fields.text("file", most=16)
     _require(read, identifier)
     if name.upper() not in File.__members__:
-        raise NoView("unknown_file", "a program's files are code, bytecode, source and abi")
+        raise NoView("unknown_file", "a program's file must be one of code, bytecode, source and abi")
     row = read.books.row(FileRow, file_key(identifier, File[name.upper()]))
     if row is None:
         raise NoView("unknown_file", f"the program's {name} is not published, or was deleted when it finished")

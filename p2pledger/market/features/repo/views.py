@@ -73,7 +73,7 @@ def repo(read: Reading, fields: Fields) -> Repos:
 
 def _repo_beginning(read: Reading, start: bytes) -> RepoRow | None:
     if len(start) < 2:
-        raise NoView("bad_arguments", "a repo is named by at least the first 4 digits of its identifier")
+        raise NoView("bad_arguments", "give at least the first 4 digits of the repo's identifier")
     rows = (row for _, row in read.books.rows(RepoRow, RepoRow.prefix(start)))
     found = [row for row in rows if read.scope.may_read_any((row.seller, row.buyer))]
     if found[1:]:

@@ -161,9 +161,14 @@ def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> I
     InvalidInput ``not_entitled`` unless the reader may read everything; ``no_certificate``.
     """
     if not read.scope.reads_all:
-        why = "the proof that a record did not exist shows its neighbour, which may be somebody else's"
+        why = "a proof that a record did not exist reveals the neighbouring record, which may be somebody else's"
         hint = "Ask an auditor or a node's operator, or prove a holding: p2pledger proof holdings"
-        raise InvalidInput("only who may read everything gets this proof", why=why, hint=hint, code="not_entitled")
+        raise InvalidInput(
+            "this proof is available only to those who may read the whole ledger",
+            why=why,
+            hint=hint,
+            code="not_entitled",
+        )
     yield "trail", _FORMAT, subject.kind, subject.name, subject.marks, tuple(sorted(subject.holdings))
     done = 0
     if is_indexed(past, subject, after):
@@ -237,7 +242,7 @@ def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -
             yield _final_record(past, header, turns, certificate)
             return
     what = f"this node lacks the certificates that prove height {last}"
-    raise InvalidInput(what, hint="Take another node with --node", code="no_certificate")
+    raise InvalidInput(what, hint="Choose another node with --node", code="no_certificate")
 
 
 def _prover(version: core.Version) -> _Prover:
@@ -281,7 +286,7 @@ def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
         elif record[0] == "final":
             finality = check_finality(Fields(record[1:], what="final", count=1).binary("proof"), genesis_hash)
     if finality is None or finality.header != header:
-        raise PeerFault("nothing proves the last header final", code="not_final")
+        raise PeerFault("no certificate proves that the last header is final", code="not_final")
     checker = _Checker(file)
     try:
         steps = sum(1 for _ in checker.steps())
@@ -315,7 +320,7 @@ class _Checker:
         marks = fields.binaries("marks", most=_MOST_ITEMS)
         widths = (12, 16) if kind == "instrument" else (32,)
         if head[0] != "trail" or kind not in KINDS or not marks or any(len(mark) not in widths for mark in marks):
-            raise PeerFault("the file names no subject", code="malformed")
+            raise PeerFault("the file does not name the subject of the audit trail", code="malformed")
         self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MOST_ITEMS)))
         self.after = self.height = 0
         self._followed: dict[_Place, tuple[bytes | None, bytes | None]] = {}
@@ -337,16 +342,18 @@ class _Checker:
                 closing, self.after, self.height = header, first.height - 1, header.height - 1
                 rows = Fields(record[1:], what="close", count=1).binaries("rows", most=_MOST_ITEMS)
                 if subject_of(Books(_state(header, rows)), self.subject.kind, self.subject.marks) != self.subject:
-                    raise PeerFault("the subject is not what the file calls it", code="wrong_subject")
+                    raise PeerFault(
+                        "the subject that the audit trail names does not match its records", code="wrong_subject"
+                    )
             elif record[0] == "ends" and first and closing:
                 fields = Fields(record[1:], what="ends", count=2)
                 begun, ended = (proofs.verify(at.parent_state_root, fields.binary("row")) for at in (first, closing))
                 if begun[:2] != ended[:2] or self._followed.pop(begun[:2], None) != (begun[2], ended[2]):
-                    raise PeerFault("the first or last change of a record is left out", code="gap")
+                    raise PeerFault("the audit trail omits the first or last change of a record", code="gap")
             elif record[0] != "final":
-                raise PeerFault("a record is unknown or out of place", code="malformed")
+                raise PeerFault("the audit trail has a record that is unknown or out of order", code="malformed")
         if not closing or self._followed:
-            raise PeerFault("the state at the end of the period is left out", code="gap")
+            raise PeerFault("the audit trail omits the state at the end of the period", code="gap")
 
     def _step(self, evidence: Evidence) -> Step:
         for place in evidence.changed:
@@ -354,7 +361,7 @@ class _Checker:
                 before = evidence.before.get(*place)
                 earliest, latest = self._followed.get(place, (before, before))
                 if latest != before:
-                    raise PeerFault(f"a change below height {evidence.header.height} is left out", code="gap")
+                    raise PeerFault(f"the audit trail omits a change below height {evidence.header.height}", code="gap")
                 self._followed[place] = earliest, evidence.after.get(*place)
         return _checked_step(evidence, self.subject)
 
@@ -364,7 +371,8 @@ def _checked_step(evidence: Evidence, subject: Subject) -> Step:
     for place in evidence.changed:
         if before.read(*place) == after.read(*place) or not subject.covers(*place, before, after):
             raise PeerFault(
-                f"a record at height {evidence.header.height} is not a change of the subject", code="wrong_subject"
+                f"a record at height {evidence.header.height} does not change the audit trail's subject",
+                code="wrong_subject",
             )
     return step_of(evidence, subject=subject)
 
@@ -389,7 +397,7 @@ def _evidence(record: _Record, header: Header, child: Header) -> Evidence:
         place = Fields(item, what="changed row", count=2)
         table = place.integer("table")
         if table not in KEY_WIDTHS or table in BOOKKEEPING:
-            raise PeerFault(f"table {table} is not part of a trail", code="malformed")
+            raise PeerFault(f"table {table} cannot be part of an audit trail", code="malformed")
         changed.add((Table(table), place.binary("key", KEY_WIDTHS[table])))
     count = fields.integer("count", most=1 << 24)
     found = [_executed(item, count, child) for item in fields.array("transactions", most=_MOST_ITEMS)]
@@ -404,7 +412,10 @@ def _executed(item: Value, count: int, child: Header) -> Executed:
     signed, receipt = SignedTransaction.decode(data, limit_bytes=len(data)), Receipt.decode(leaf)
     path = fields.binaries("path", 32, most=32)
     if receipt.id != signed.id or not core.merkle_verify(child.parent_receipts_root, leaf, index, count, path):
-        raise PeerFault(f"transaction {signed.id.hex()[:16]} is not so in block {child.height - 1}", code="bad_proof")
+        raise PeerFault(
+            f"transaction {signed.id.hex()[:16]} does not match the contents of block {child.height - 1}",
+            code="bad_proof",
+        )
     signatures, messages = b"".join(each for _, each in signed.signatures), [signed.transaction.message]
     if set(core.verify_batch(b"".join(signed.signers), signatures, messages * len(signed.signers))) != {1}:
         raise PeerFault(f"a signature of transaction {signed.id.hex()[:16]} is not valid", code="bad_signature")

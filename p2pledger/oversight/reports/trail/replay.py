@@ -57,7 +57,9 @@ def replay(past: Past, last: int, after: int = 0) -> Iterator[Replayed]:
         block, batches = block_at(past, height)
         if (block.header.parent, block.header.parent_state_root) != (parent, state.root()):
             hint = "Stop the node and run: p2pledger verify"
-            raise DamagedStore(f"block {height} does not follow from the stored blocks below it", hint=hint)
+            raise DamagedStore(
+                f"block {height} does not match the result of replaying the stored blocks before it", hint=hint
+            )
         outcome = execute_block(state, batches, header=block.header, spec=spec)
         yield Replayed(block.header, batches, state, outcome)
         parent, state = block.id, outcome.version

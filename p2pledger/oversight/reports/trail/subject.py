@@ -156,7 +156,9 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
     if len(found) > 1:
         why = ", ".join(f"{each.kind} {plain_of(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
         hint = "Say which with --kind, or give the first digits of the identifier"
-        raise InvalidInput(f"{text!r} names {len(found)} things", why=why, hint=hint, code="ambiguous_subject")
+        raise InvalidInput(
+            f"{text!r} matches {len(found)} different subjects", why=why, hint=hint, code="ambiguous_subject"
+        )
     if found[0].kind == "party" and not read.scope.may_read(found[0].marks[0]):
         raise InvalidInput(str(read.scope.refusal(f"the trail of {text}")), code="not_entitled")
     return found[0]

@@ -363,7 +363,7 @@ def test_a_secret_is_not_opened_where_none_is_due() -> None:
     chain.run(2)
     header = chain.header()
     confirm_from, commitment, _ = decode(header.proof, limit_bytes=512, what="proof")
-    with pytest.raises(PeerFault, match="owes"):
+    with pytest.raises(PeerFault, match="previous commitment"):
         chain.block(at=replace(header, proof=encode((confirm_from, commitment, secret(header.proposer, 1)))))
 
 

@@ -73,6 +73,6 @@ def test_wrong_uses_say_what_to_do(directory: Path) -> None:
     for arguments, words in (
         ([*DEMO, "-d", str(directory)], "holds a ledger already"),
         (["demo", "--scenario", "multi_venue"], "Did you mean multi_venue_equity"),
-        (["demo", "--stay"], "goes only with"),
+        (["demo", "--stay"], "--stay needs --scenario"),
     ):
         assert words in CliRunner().invoke(app, arguments).stderr

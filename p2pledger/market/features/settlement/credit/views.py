@@ -100,10 +100,10 @@ def check_trades(version: core.Version, height: int, time_ms: int, fields: Field
     venue, accounts = fields.binary("venue", 32), fields.binary("accounts", most=32 * MOST_CHECKS)
     count, odd = divmod(len(accounts), 32)
     if odd or not count:
-        raise NoView("bad_arguments", f"a call has 1 to {MOST_CHECKS} accounts of 32 bytes each")
+        raise NoView("bad_arguments", f"a check needs 1 to {MOST_CHECKS} accounts of 32 bytes each")
     assets, amounts = fields.binary("assets", 16 * count), fields.binary("amounts", 8 * count)
     if not has_role(Books(version), venue, Role.VENUE):
-        raise NoView("bad_arguments", "trades are checked for a venue, and the account named as venue is not one")
+        raise NoView("bad_arguments", "the account given as the venue is not a venue")
     if not reader.may_read(venue):
         for at in range(0, len(accounts), 32):
             reader.require("the limits of", [accounts[at : at + 32]])
