@@ -1,11 +1,11 @@
-"""Publish and subscribe for other programs, over the node's relay and transport. ``p2pledger.gossip`` is its interface.
+"""Publish and subscribe for applications, over the node's relay and transport. ``p2pledger.gossip`` is its interface.
 
 envelope.py     the signed format of messages
 duplicates.py   the sequence numbers that have arrived from each origin
 links.py        a relay, connected to the events and effects of sessions
 mesh.py         the protocol of one node; it and the files above do no I/O
 transport.py    sockets and backpressure, in Trio
-loops.py        calls between the transport and the program's event loop
+loops.py        calls between the transport and the caller's event loop
 driver.py       runs the protocol on that loop
-node.py         the node that a program uses, with subscription.py
+node.py         the node that an application uses, with subscription.py
 """

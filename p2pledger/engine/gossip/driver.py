@@ -1,4 +1,4 @@
-"""Runs the protocol on the program's event loop: reads the clocks, calls the callbacks and fills the subscriptions."""
+"""Runs the protocol on the application's event loop: reads the clocks, calls callbacks and fills subscriptions."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ class Driver:
         return self.mesh.take_effects(now_ms)
 
     def _ask(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:
-        """Call one of the program's callbacks. A failure counts as False: any peer might be able to cause it."""
+        """Call one of the application's callbacks. A failure counts as False: any peer might be able to cause it."""
         try:
             verdict = callback(argument)
             if not isinstance(verdict, bool):

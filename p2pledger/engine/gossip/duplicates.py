@@ -20,7 +20,10 @@ MAX_AGE_MS: Final = 120_000
 """The most by which an envelope's time may differ from the receiver's clock."""
 MAX_RUNS: Final = 8_192
 MAX_GAPS: Final = 65_536
-"""A relay that rejects every second message leaves a gap for each, until a slower path fills them."""
+"""The maximum number of gaps in a run.
+
+A relay that rejects every second message leaves many, until a slower path fills them.
+"""
 MAX_FRAGMENTED_RUNS: Final = 64
 MIN_GAPS: Final = 512
 """Every run may have this many gaps. Only the ``MAX_FRAGMENTED_RUNS`` that were heard last keep more."""

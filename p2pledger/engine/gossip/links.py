@@ -24,7 +24,7 @@ class Links:
         self.unanswered: Counter[bytes] = Counter()
         """The neighbours that owe an answer to ``ping``, and how many."""
         self.progress_ms = 0
-        """When one of them last reported that it is still reading."""
+        """When an unanswered neighbour last reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
         self.unconfirmed: list[bytes] = []

@@ -1,7 +1,7 @@
-"""Calls between the transport, which needs Trio, and the program's event loop, on which the protocol runs.
+"""Calls between the transport, which needs Trio, and the application's event loop, on which the protocol runs.
 
-In a Trio program both share one loop. In an asyncio program the transport gets a thread, and one hand-over carries all
-frames of a read, or all messages that were published since the last.
+In a Trio application both share one loop. In an asyncio application the transport gets a thread, and one hand-over
+carries all frames of a read, or all messages that were published since the last.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _T = TypeVar("_T")
 
 
 class TrioLoop:
-    """The loop of a Trio program."""
+    """The event loop of a Trio application."""
 
     @asynccontextmanager
     async def running(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
@@ -33,20 +33,23 @@ class TrioLoop:
             yield
 
     def notify(self, function: Callable[[], object]) -> None:
-        """From the program: call a function of the transport soon."""
+        """Schedule a function of the transport, from the application's loop."""
         function()
 
     async def call(self, function: Callable[[], _T]) -> _T:
-        """From the transport: call a function on the program's loop. It runs even if the wait is cancelled."""
+        """Call a function on the application's loop, from the transport. It runs even if the wait is cancelled."""
         return function()
 
     def call_blocking(self, function: Callable[[], _T]) -> _T:
-        """The same within a handshake, which cannot await. Raises TimeoutError if the program's loop is held up."""
+        """Like ``call``, for a handshake, which cannot await.
+
+        Raises TimeoutError if the application's loop is blocked.
+        """
         return function()
 
 
 class AsyncioLoop:
-    """The loop of an asyncio program, with the same methods."""
+    """The event loop of an asyncio application, with the methods of ``TrioLoop``."""
 
     _token: trio.lowlevel.TrioToken
 

@@ -6,13 +6,13 @@ envelope is one payload of the relay. A receiver checks it in this order:
     format and signature    a failure disconnects the neighbour, since an honest one relays only what it has checked
     time                    an expired envelope is dropped
     sequence numbers        messages that have arrived before are removed (``duplicates.py``)
-    ``validate``            messages that the program rejects are removed
+    ``validate``            messages that the application rejects are removed
 
 The remaining messages are delivered, and pushed to every neighbour that the origin has not served itself. In a full
 mesh a message therefore crosses each of the origin's sessions once, and no other. The relay's announcements repair a
 push that was lost.
 
-The program chooses the topology, so all sessions carry pushes and the relay neither builds a mesh nor keeps scores.
+The application chooses the topology, so all sessions carry pushes and the relay neither builds a mesh nor keeps scores.
 Large payloads are pushed too, because a push can wait for a slow neighbour (``transport.py``) and a fetch cannot.
 """
 
@@ -35,7 +35,7 @@ from p2pledger.primitives.keys import Keypair
 _ENVELOPE_BYTES: Final = 60_000
 """Messages share an envelope up to this size, which fits one piece of the relay."""
 _ENTRY_BYTES: Final = 8
-"""About the encoding's overhead for one message."""
+"""The approximate encoding overhead of one message."""
 _PATIENCE_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
 _MIN_PAUSE_MS: Final = 100

@@ -1,4 +1,4 @@
-"""A gossip node as a program sees it: ``listen``, and the ``Node`` that it yields."""
+"""The public interface of a gossip node: ``listen``, and the ``Node`` that it yields."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A bounded queue of one topic's messages, on the program's event loop."""
+"""A bounded queue of one topic's messages, on the application's event loop."""
 
 from __future__ import annotations
 
@@ -15,8 +15,10 @@ from p2pledger.primitives.errors import InvalidInput
 
 MAX_QUEUE_BYTES: Final = 64 * 1_048_576
 _TURN_S: Final = 0.1
-"""How long a subscriber may take queued messages without letting other tasks run. A turn for each message would let
-the sockets, which bring many messages in a turn, overrun any subscriber."""
+"""How long a subscriber may take queued messages without yielding to other tasks.
+
+If it yielded after each one, the sockets, which deliver many at a time, would overrun it.
+"""
 
 
 class Signal:

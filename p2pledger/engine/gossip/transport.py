@@ -1,9 +1,9 @@
 """The sockets of a gossip node, in Trio, and the backpressure between them.
 
-Three kinds of task pass work to the protocol, on the program's loop, and apply its effects: the reader of each session,
-the heartbeat, and one task that fetches published messages. A task then waits while a session to which it has pushed
-has a long queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several hops
-away.
+Three kinds of task pass work to the protocol, on the application's loop, and apply its effects: the reader of each
+session, the heartbeat, and one task that fetches published messages. A task then waits while a session to which it has
+pushed has a long queue. A waiting reader slows its peer down through TCP, so a slow node holds back publishers several
+hops away.
 
 Readers that wait for each other around a cycle would deadlock. Publishers therefore stop at a much shorter queue than
 readers do, which leaves room for the messages under way. A session that takes nothing for seconds counts as stalled,
@@ -46,11 +46,14 @@ _PUBLISHER_LIMIT_BYTES: Final = 262_144
 _READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
 _READER_PATIENCE_S: Final = 5.0
 _PUBLISHER_PATIENCE_S: Final = 10.0
-"""Longer than a reader's, so that a neighbour that waits for a stalled peer does not count as stalled itself."""
+"""How long a publisher waits for a session.
+
+It exceeds a reader's wait, so that a neighbour that waits for a stalled peer does not count as stalled itself.
+"""
 
 
 class Program(Protocol):
-    """The side of a node that runs on the program's loop."""
+    """The side of a node that runs on the application's loop."""
 
     def listening(self, port: int) -> None: ...
     def admits(self, key: bytes) -> bool: ...
@@ -60,7 +63,7 @@ class Program(Protocol):
 
 
 class Transport:
-    """The sessions of one node. The program calls ``wake``, ``finish`` and ``confirmed`` through its loop."""
+    """The sessions of one node. The application calls ``wake``, ``finish`` and ``confirmed`` through its loop."""
 
     def __init__(self, local: LocalEnd, program: Program, loop: TrioLoop | AsyncioLoop) -> None:
         self._program = program
@@ -74,7 +77,10 @@ class Transport:
             queue_limit_bytes=_PUSH_LIMIT_BYTES * 4 // 3,  # A session keeps a quarter for frames that are not bulk.
         )
         self._effects: deque[Effect] = deque()
-        """Filled on the program's loop, so that effects keep their order and survive a cancelled reader."""
+        """The pending effects.
+
+        They are queued on the application's loop, so they keep their order and survive a cancelled reader.
+        """
         self._stalled: dict[int, int] = {}
         """The stalled sessions, each with the bytes that it had taken until then."""
         self._overflowed: set[int] = set()
@@ -86,7 +92,7 @@ class Transport:
         self.dropped_frames = 0
 
     def wake(self) -> None:
-        """The program has something to send."""
+        """Signal that the application has messages to send."""
         self._woken.set()
 
     def finish(self) -> None:
@@ -95,11 +101,11 @@ class Transport:
         self.wake()
 
     def confirmed(self) -> None:
-        """All peers have confirmed the last messages, or the program has given up on them."""
+        """Signal that all peers have confirmed the last messages, or that the application has stopped waiting."""
         self._confirmed.set()
 
     async def run(self, address: Address) -> None:
-        """Listen until ``finish``. The program is told of the end, and of any error."""
+        """Listen until ``finish`` is called, then report the stop and any error to the application."""
         failure = None
         try:
             port = await self._sessions.listen(*address)
@@ -232,5 +238,5 @@ class Transport:
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-    """Peers come and go in a mesh, so the transport's warnings are only information."""
+    """Log a transport event. Warnings are lowered to INFO, since peers often come and go in a mesh."""
     LOG.log(logging.ERROR if level == "error" else logging.INFO, "%s %s", event, dict(fields))

@@ -1,29 +1,28 @@
 """The addresses of other nodes, stored so that an attacker cannot fill the book with its own.
 
-Theory. Who decides about all the sessions of a node decides what it sees of the ledger (an *eclipse*). Keys cost
-nothing in a public network and ports neither; what is dear are addresses in many networks. So what an address may
-displace depends on its network *group* (IPv4: the first 16 bits, IPv6: the first 32), as in the address manager of
-Bitcoin Core after Heilman, Kendler, Zohar and Goldberg, "Eclipse attacks on Bitcoin's peer-to-peer network" (2015):
+An attacker who controls all sessions of a node controls its view of the ledger (an *eclipse*). Keys and ports are free,
+but addresses in many networks are expensive. So an address's network *group* (the first 16 bits of IPv4, or 32 of IPv6)
+decides which entries it may evict. This follows the address manager of Bitcoin Core, after Heilman, Kendler, Zohar and
+Goldberg, "Eclipse attacks on Bitcoin's peer-to-peer network" (2015).
 
-* **new** holds what was heard: 256 buckets of 64. The bucket of an address follows from its group, from the group of
-  the *source* who told of it and from a secret. All that one group tells lies in at most 32 buckets, however much it
-  tells; what it tells of one group, in a single one.
-* **tried** holds those with whom a handshake was completed: 64 buckets of 64. All addresses of one group lie in at most
-  8 buckets.
+The table *new* holds reported addresses, in 256 buckets of 64. The bucket depends on the address's group, the group of
+the reporting peer (the *source*) and a secret. One source group can reach at most 32 buckets, and only one with the
+addresses of one group. The table *tried* holds addresses that have completed a handshake, in 64 buckets of 64. The
+addresses of one group are in at most 8 of them.
 
-The place in a bucket follows from the secret too. In *new* a place that is taken goes to the newcomer only if its
-holder is *worthless* (not heard of for a month, or called in vain again and again) or has other places. In *tried*
-nobody is displaced untested: the newcomer waits (``collisions``), the holder is called, and only if it does not answer
-they change places. So an attacker must answer at many groups, and honest nodes that answer stay.
+The position in a bucket also depends on the secret. In *new*, an occupant is evicted only if it has other positions or
+is *worthless*: unreported for a month, or repeatedly unreachable. In *tried*, the newcomer waits (``collisions``) while
+the occupant is dialled, and they swap only if the occupant does not answer. So an attacker must answer in many groups,
+and reachable honest nodes stay.
 
-Choosing: one of the tables by a coin, a bucket that is not empty, an entry of it. So it counts in how many buckets an
-attacker is, not how often; and what failed lately is unlikely, or excluded by its backoff.
+A random choice picks a table, then a non-empty bucket, then an entry. An attacker's chance thus depends on its number
+of buckets, not of entries. Addresses that failed recently are less likely, or excluded by their backoff.
 
-Whoever tells of addresses can make others call them: so a source tells only of its own reach or of a wider one (nobody
-from the internet has a say about the private network or the loopback of a node).
+Reporting an address makes others dial it. So a source may report only addresses of its own scope or a wider one: a peer
+on the internet cannot report private or loopback addresses.
 
-Pure: times come in; what needs chance takes it from a hash of the secret and a count. All numbers are bounded: 16,384
-new addresses and 4,096 tried ones.
+The module does no I/O. The caller passes the time, and randomness is a hash of the secret and a counter. The book holds
+at most 16,384 new addresses and 4,096 tried ones.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ BUCKET_SIZE: Final = 64
 MOST_NEW: Final = NEW_BUCKETS * BUCKET_SIZE
 MOST_TRIED: Final = TRIED_BUCKETS * BUCKET_SIZE
 _MOST_PLACES: Final = 4
-"""The most *new* buckets for one address. Each source group that reports it may add one."""
+"""The maximum number of *new* buckets for one address. Each source group that reports it may add one."""
 _MOST_COLLISIONS: Final = 16
 _MOST_ANCHORS: Final = 2
 _MINUTE_MS: Final = 60_000
@@ -59,7 +58,7 @@ _FRIEND_FOR_MS: Final = 7 * _DAY_MS
 _FIRST_BACKOFF_MS: Final = 10_000
 _LAST_BACKOFF_MS: Final = 60 * _MINUTE_MS
 _CHOICES: Final = 64
-"""The most random draws when the drawn addresses are unsuitable."""
+"""The maximum number of random draws in search of a suitable address."""
 _VERSION: Final = 1
 _MOST_BYTES: Final = 8 * 1_048_576
 _LOOPBACK, _PRIVATE, _GLOBAL = range(3)
@@ -331,7 +330,7 @@ class AddressBook:
         return tuple(sorted(known, key=lambda endpoint: sha256(salt + endpoint.encode()).digest())[:most])
 
     def chance(self, below: int) -> int:
-        """A number from 0 to ``below - 1`` that nobody else can know, and that is the same in every replay."""
+        """Return a number from 0 to ``below - 1`` that peers cannot predict, and that is the same in every replay."""
         self._choices += 1
         digest = sha256(self._secret + b"choice" + self._choices.to_bytes(8, "big")).digest()
         return int.from_bytes(digest[:16], "big") % below

@@ -5,9 +5,9 @@
     private       validators                            keys of the genesis       keys of the genesis
     consortium    validators                            members and validators    members and validators
 
-*Validators* are those of the epochs around the present one, as the state says: a joiner is welcome before its first
-block, and a leaver for one epoch more, in which it serves data. *Keys of the genesis* are those of its validators,
-stakes and members. The operator of a node is welcome there as a client, with the key of the node itself.
+*Validators* are those of the current and the adjacent epochs. A joining one is admitted before its first block, and a
+leaving one for one more epoch, in which it serves data. *Keys of the genesis* are those of its validators, stakes and
+members. A node also admits its own key as a client, for its operator.
 
 The application decides about everybody else, from the final state (``Application.gatekeeper``).
 """
@@ -30,7 +30,10 @@ _MAX_CALLERS: Final = 1_024
 
 
 class Admission:
-    """The rules of one network. ``is_validator`` asks the state about a node key; ``state`` gives the newest one."""
+    """The admission rules of one network.
+
+    ``is_validator`` looks up a node key, and ``state`` returns the newest state.
+    """
 
     def __init__(
         self,
@@ -55,7 +58,7 @@ class Admission:
 
     @property
     def is_open(self) -> bool:
-        """Whether anybody may come."""
+        """Whether the network admits any key."""
         return self._profile == "public"
 
     def judge(self, identity: Identity) -> tuple[str, str] | None:
@@ -69,7 +72,7 @@ class Admission:
         return refusal
 
     def has_refused(self, key: bytes) -> bool:
-        """Return whether this key is among the last ones refused, as is that of a node that waits for a seat."""
+        """Return whether this key was refused recently, for example because its node is not a validator yet."""
         return key in self._refused
 
     def _refusal(self, identity: Identity) -> tuple[str, str] | None:

@@ -73,12 +73,12 @@ class Talk(Protocol):
     """One node's side of the block exchange."""
 
     is_lenient: bool
-    """Whether an offence may be bad luck; otherwise the first one ends the session."""
+    """Whether offences may be accidental, and are scored. If false, the first one ends the session."""
 
     def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
-        """Handle a message about blocks. ``sender`` is the accountable key, not the session's if it was relayed.
+        """Handle a message about blocks. Raises PeerFault if this consensus family has no such message.
 
-        PeerFault if it has no place here.
+        ``sender`` is the key that is blamed for a fault. For a relayed message it is not the session's key.
         """
         ...
 
@@ -100,7 +100,7 @@ class Talk(Protocol):
         ...
 
     def timers_ms(self) -> Iterator[int | None]:
-        """When to ask again."""
+        """Yield the times at which requests are due to be repeated."""
         ...
 
     def lost(self, key: bytes) -> None:

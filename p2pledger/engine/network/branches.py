@@ -1,9 +1,8 @@
 """Fetches a branch: a block with unknown ancestors, and those ancestors back to a known block.
 
-A branch comes from above, newest first, in pieces; each block in it is named by the one before, so nobody can slip in
-another. It is only of use from its lowest block upwards, and so it is gathered whole before any of it is validated. One
-branch at a time is fetched from each peer, and at most 2,048 blocks or 8 MiB of it are kept: what is longer than that
-is not caught up with from above, but from below (``sync.py``).
+A branch arrives in pieces, newest block first. Each block names its parent, so no block can be substituted. Validation
+starts at the oldest block, so the whole branch is collected first. Each peer serves one branch at a time, of at most
+2,048 blocks or 8 MiB. A node that is further behind syncs upwards from its own chain (``sync.py``).
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["BRANCH_BLOCKS", "Branches"]
 
 BRANCH_BLOCKS: Final = 128
-"""Blocks in one piece, at most."""
+"""The maximum number of blocks in one piece of a branch."""
 _MOST_BLOCKS: Final = 2_048
 _MOST_BYTES: Final = 8 * 1_048_576
 _PATIENCE_MS: Final = 2_000
@@ -47,7 +46,7 @@ class Branches:
         self._asked: dict[bytes, list[bytes]] = {}
         """By peer, the blocks that were requested from it, oldest first."""
         self.given_up = 0
-        """Branches that were too long, or that did not come."""
+        """The number of branches abandoned because they were too long or did not arrive."""
 
     @property
     def next_due_ms(self) -> int | None:
@@ -87,8 +86,8 @@ class Branches:
     ) -> tuple[list[Block], bytes | None]:
         """Handle a piece. Return the whole branch, oldest first, if it is complete, and the next block to request.
 
-        A piece that comes late is as good as one in time. PeerFault ``bad_branch`` where a block is not the parent of
-        the one before it, or the first one is not what this peer was ever asked for.
+        Late pieces are accepted. Raises PeerFault ``bad_branch`` if the blocks are not linked, or if the first one was
+        never requested from this peer.
         """
         blocks = [Block.decode(data) for data in datas]
         if any(upper.header.parent != lower.id for upper, lower in pairwise(blocks)):

@@ -1,15 +1,15 @@
 """TLS between nodes that know each other by node keys, not by certificate authorities.
 
-TLS is wanted for secrecy, integrity and the proof that the other end holds the key in its certificate. Who that is, is
-none of its business: ``hello`` says so, signed by the node key over the hashes of both certificates (handshake.py).
+TLS provides secrecy, integrity and proof that the other end holds the key in its certificate. It does not identify the
+node. That is done by ``hello``, which the node key signs over the hashes of both certificates (handshake.py).
 
-Python's ``ssl`` cannot accept an unknown self-signed certificate and still hand it over: with verification on it
+Python's ``ssl`` cannot accept an unknown self-signed certificate and return it to the caller: with verification on it
 refuses, with verification off a server never asks for one. So every node signs its own certificate with the key of the
-**open authority**, which is printed below, authenticates nothing, and only makes OpenSSL content. Anybody may use it.
-The dates are as wide as X.509 allows, so that a skewed clock cannot keep a node out.
+**open authority**, which is public, authenticates nothing, and only satisfies OpenSSL. Anybody may use it. The dates
+are as wide as X.509 allows, so that a skewed clock cannot keep a node out.
 
-The transport key is fresh at every start of a process and never leaves its memory: OpenSSL can only read it from a
-file, which is one in memory, or, where the system has none, a private one that is deleted at once.
+The transport key is fresh at every start of a process and never leaves its memory. OpenSSL can read it only from a
+file, so an in-memory file is used, or else a private one that is deleted at once.
 
 Both certificates have a fixed form, and are written here in DER (RFC 5280, RFC 8410), because importing an X.509
 library would be a tenth of a client's start. A test compares them byte for byte with those of ``cryptography``.
@@ -39,7 +39,7 @@ OPEN_AUTHORITY_SEED: Final = sha256(b"p2pledger open authority: this key is publ
 """The private key of the open authority (an Ed25519 seed)."""
 
 DELEGATION_PROTOCOL: Final = "p2pledger-delegation/1"
-"""Agreed by ALPN, before either end greets, if both understand a ``hello`` that a session key has signed."""
+"""The ALPN name by which both ends agree to accept a ``hello`` signed by a session key."""
 
 _AUTHORITY_NAME: Final = b"p2pledger open authority"
 _NODE_NAME: Final = b"p2pledger node"
@@ -143,7 +143,7 @@ class NodeCertificate:
 
     @classmethod
     def fresh(cls) -> NodeCertificate:
-        """With a transport key of its own, drawn from the operating system."""
+        """Return a certificate with a new random transport key."""
         return cls._of_seed(os.urandom(32))
 
     @classmethod
@@ -172,7 +172,7 @@ def _context(protocol: int) -> ssl.SSLContext:
 
 
 def _load(chain: bytes, *contexts: ssl.SSLContext) -> None:
-    """Let contexts read key and certificate from a file that nobody else can open, gone when this returns."""
+    """Load the key and certificate into the contexts, through a private temporary file."""
     if hasattr(os, "memfd_create") and Path("/proc/self/fd").is_dir():
         descriptor = os.memfd_create("p2pledger-transport-key", os.MFD_CLOEXEC)
         try:

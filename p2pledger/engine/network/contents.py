@@ -1,8 +1,8 @@
-"""Serves the transactions of a final block that a reader may see: its own, and those that concern it. For other
-transactions it gets only the outcome, and must know their identifiers.
+"""Serves the transactions of a final block that a reader may see: its own, and those that concern it. For any other
+transaction it gets only the outcome, and only if it names the identifier.
 
-A reader with full access gets whole batches instead (query ``batch``). Here each transaction is looked at, so it is
-done beside the node's main loop, over bytes that it has handed out.
+A reader with full access gets whole batches instead (query ``batch``). This query inspects every transaction, so it
+runs outside the node's main loop, on bytes that the loop has read.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if not TYPE_CHECKING:
 
 _MOST_NAMED: Final = 4_096
 _PAGE_BYTES: Final = 524_288
-"""With this many bytes of transactions a page is full."""
+"""The size limit of one page of transactions."""
 _LINE_BYTES: Final = 64
 """The size of an entry without its transaction."""
 _BYTES_A_US: Final = 2

@@ -1,21 +1,23 @@
 """Peer discovery: keeps enough sessions for relaying, and enough of them outbound.
 
-Where the nodes of a network are written in nobody's configuration, a node starts with some *seeds* and asks whoever it
-has called for further addresses (messages 46 and 47). What it hears goes into the address book, which resists those who
-tell much (``addressbook.py``); from there it chooses.
+A node without a configured list of peers starts from some *seeds*, and asks the peers that it dials for more addresses
+(messages 46 and 47). It stores them in the address book (``addressbook.py``), which resists flooding.
 
-* It calls until it has ``degree`` sessions, two thirds of them (the *quota*) called by itself: whoever calls it in
-  masses does not keep it from calling others. On the internet no two of its own calls go to one network group.
-* Those with whom it had sessions when it stopped come first (*anchors*); seeds come when the book has nobody to call.
-  A seed is left in peace (``introduced``) when the quota is met without it.
-* With the quota met it still calls somebody new every two minutes, says goodbye (``tested``), and so learns what its
-  book is worth; whoever would displace somebody tried makes that one be called first.
-* Addresses are asked for when a session opens that this node called, and again while sessions are lacking: after 2 s,
-  4 s, and so on up to ten minutes. Nobody can send any without being asked. A question is answered once a second.
-* Who is found to be of another network, to be this node itself, or, in a public network, to behave badly, is forgotten
-  and not called for an hour.
+The node dials until it has ``degree`` sessions. Two thirds of them (the *quota*) must be outbound, so a flood of
+inbound connections cannot isolate it. On the internet, no two outbound sessions go to the same network group. It first
+dials its peers from before the restart (*anchors*), and uses seeds only when the book offers no address. It disconnects
+from a seed (``introduced``) once the quota is met without it.
 
-Pure: ``now_ms`` comes in, calls and messages come out.
+With the quota met, it tests one new address every two minutes, and disconnects again (``tested``). An entry of the
+table *tried* is dialled before it may be evicted.
+
+The node requests addresses when an outbound session opens. While it lacks sessions, it repeats the request after 2 s, 4
+s and so on, up to ten minutes. It refuses unrequested addresses, and answers a peer once a second at most.
+
+An address is removed and banned for an hour if it belongs to another network or to this node, or, in a public network,
+if its node misbehaves.
+
+The module does no I/O: it takes ``now_ms``, and returns dials and messages.
 """
 
 from __future__ import annotations
@@ -100,7 +102,7 @@ class Discovery:
         self._look_after_ms = _LOOK_MS
         self._test_at_ms = 0
         self.due_ms = 0
-        """When ``look`` is to be called."""
+        """The time of the next call of ``look``."""
         self.changes = 0
         """The number of changes to the address book, so that its owner knows when to save it."""
 
@@ -127,7 +129,7 @@ class Discovery:
             self._look_soon(now_ms)
 
     def failed(self, called: Address, code: str, key: bytes, now_ms: int) -> None:
-        """A call led to no session."""
+        """Record a failed dial."""
         self._calls.pop(called, None)
         self.changes += 1
         if called in self._seeds:
@@ -312,5 +314,5 @@ class Discovery:
 
 
 def _is_near(one: Endpoint | None, other: Endpoint) -> bool:
-    """Whether both lie in one network group of the internet; in a private network groups say nothing."""
+    """Return whether both are in the same network group of the internet. Groups do not apply to private networks."""
     return one is not None and one.group == other.group and one.reach == other.reach == 2

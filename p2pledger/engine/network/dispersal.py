@@ -57,23 +57,32 @@ DISPERSING_WIRE_VERSION: Final = 3
 _MIN_RELAYS: Final = 6
 _MIN_BATCH_BYTES: Final = 4_096
 _MAX_DIRECT_BYTES: Final = 262_144
-"""While the copies of all own pending batches total at most this, sending them whole beats an extra message delay."""
+"""Batches are sent whole while all copies of this node's pending batches fit in this size.
+
+That saves a message delay.
+"""
 _MAX_DIRECT_FACTOR: Final = 3
 """Batches also go whole up to this multiple of all makers' pending batches, since the makers then share the load."""
 _COPIES_BYTES: Final = 262_144
-"""The copies of one piece together: 21 ms at 100 Mbit/s. Smaller pieces would arrive sooner, but cost more CPU time."""
+"""The total size of all copies of one piece: 21 ms at 100 Mbit/s.
+
+Smaller pieces would arrive sooner, but cost more CPU.
+"""
 _MAX_PIECES: Final = 8
-"""Beyond this the pieces grow instead, so that the cost of a trade falls as the load rises."""
+"""The maximum number of pieces in a batch. Larger batches get larger pieces, so the cost per trade falls under load."""
 _NO_RELAY: Final = bytes(RELAY_NAME_BYTES)
 _SUSPENSION_MS: Final = 30_000
 _MAX_SUSPENSION_MS: Final = 32 * _SUSPENSION_MS
 _GIVE_UP_TIMEOUTS: Final = 4
-"""View timeouts for which the maker's answer is awaited. It may stand behind a long queue."""
+"""How many view timeouts to wait for the maker's answer, which may be in a long queue."""
 _MAX_SENT: Final = 1_024
 _MAX_QUEUED: Final = 512
-"""Batches of one maker that are incomplete or wait for an earlier one. Together they hold ``lane_bytes`` at most."""
+"""The maximum number of queued batches per maker, incomplete or waiting for an earlier one.
+
+Their total size is limited to ``lane_bytes``.
+"""
 _MAX_EARLY: Final = 32
-"""Pieces of one relay that wait for their heads."""
+"""The maximum number of pieces kept per relay while their heads have not arrived."""
 
 
 @dataclass(slots=True)
@@ -97,7 +106,7 @@ _NEVER_SUSPENDED: Final = _Suspension()
 
 @dataclass(slots=True)
 class _Assembly:
-    """A batch of which the head has come. At ``due_ms`` its missing pieces are requested, or it is dropped."""
+    """A batch whose head has arrived. At ``due_ms`` its missing pieces are requested, or it is dropped."""
 
     id: bytes
     maker: PeerSession
@@ -166,7 +175,8 @@ class Dispersal:
     def sends(self, digest: bytes, data: bytes, *, is_new: bool) -> bool:
         """Send a batch to all peers and return True, or return False if it should go whole.
 
-        Of a batch that is not new, most peers need no piece. They get a head without relays, and request the rest.
+        Most peers already have a batch that is resent. So they get only a head without relays, and request any pieces
+        that they lack.
         """
         if len(data) < _MIN_BATCH_BYTES or len(self._node.validators) <= _MIN_RELAYS:
             return False
@@ -198,8 +208,9 @@ class Dispersal:
         return True
 
     def _choose_relays(self, able: list[bytes], count: int) -> list[bytes]:
-        """Choose relays in rotation, skipping suspended ones. Half always serve: if more fail, the fault is
-        elsewhere.
+        """Choose relays in rotation, skipping suspended ones.
+
+        At most half are skipped: if more fail, the fault is elsewhere.
         """
         if self._suspensions:
             until_ms = {key: self._suspensions.get(key, _NEVER_SUSPENDED).until_ms for key in able}
@@ -370,8 +381,8 @@ class Dispersal:
     def fetch_due_ms(self, digest: bytes, hints: tuple[bytes, ...]) -> int:
         """Return when to fetch a batch that a block names. ``hints`` are the peers that would be asked first.
 
-        A leader is only a little ahead of the others, unless it is the maker. If all of them fetched at once, its
-        uplink would carry every copy after all.
+        A batch that is arriving in pieces is fetched late, because the leader gets it only a little before the others,
+        unless it is the maker. If all nodes fetched at once, the leader's uplink would carry every copy.
         """
         makers = [maker for maker, queue in self._queues.items() if digest in queue.batches]
         if not makers:

@@ -1,11 +1,10 @@
 """The interface of a peer: the events that it receives from the shell, and the effects that it returns.
 
-``Peer.step(event, now_ms) -> effects``. Events that come together are stepped with ``more``, and what follows from the
-state comes once, from ``Peer.look_around(now_ms)`` or the step of the last one. Two shells exist: ``engine.server``
-(Trio, sockets, disk) and ``lab.sim`` (a seeded world); both obey the effects **in order**. In particular an own
-vote in a ``Persist``, and every record before it, must be durable before any later ``Send`` leaves
-(``chain/records.py``); writing earlier than asked is always allowed, so a shell may put the records of many steps into
-one durable group.
+``Peer.step(event, now_ms) -> effects``. Pass ``more`` for events that arrive together. Effects that depend only on the
+state are then returned once, by the last step or by ``Peer.look_around(now_ms)``. Two shells exist: ``engine.server``
+(Trio, sockets, disk) and ``lab.sim`` (a seeded world); both execute the effects **in order**. In particular an own vote
+in a ``Persist``, and every record before it, must be durable before any later ``Send`` leaves (``chain/records.py``);
+writing earlier than asked is always allowed, so a shell may put the records of many steps into one durable group.
 """
 
 from __future__ import annotations
@@ -70,10 +69,10 @@ __all__ = [
 class Send(Effect):
     """One frame to one session.
 
-    ``bulk`` frames (batches) may be dropped, and counted, when the session's queue is full: whoever needs them asks
-    again. All others are kept in order; a queue that overflows with them ends the session.
+    ``bulk`` frames (batches) may be dropped, and counted, when the session's queue is full: the receiver requests them
+    again. Other frames are kept in order, and end the session if they overflow the queue.
 
-    A frame that ``overtakes`` vouches for no vote and no finality, so it need not wait for a commit.
+    ``overtakes`` marks a frame that implies no vote and no finality, and so need not wait for a disk commit.
     """
 
     session: int

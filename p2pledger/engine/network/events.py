@@ -35,11 +35,10 @@ class Started(Event):
 
 @dataclass(frozen=True, slots=True)
 class SessionOpened(Event):
-    """A handshake was completed. ``session`` is a number of the shell's choosing, never used twice.
+    """A handshake has completed. The shell chooses the number ``session``, and never reuses it.
 
-    ``is_dialled``: this node called the other one, so its choice and not the other's made the session; ``called`` is
-    then what it called, as it was told to. ``host`` and ``port`` are the other end of the connection, numeric; empty
-    where there are no such things.
+    ``is_dialled`` is true for an outbound session, and ``called`` is then the address from the ``Dial``. ``host`` and
+    ``port`` are the numeric remote address, and empty if the transport has none.
     """
 
     session: int

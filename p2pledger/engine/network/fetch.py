@@ -1,10 +1,10 @@
-"""Fetching what is missing: batches and blocks, by hash, from one peer after the other.
+"""Fetches missing batches and blocks by hash, from one peer at a time.
 
-Each wanted item is asked of one peer at a time: first of those that surely have it (the hints), then of all others in
-turn. An answer, a *missing* or a silence of ``_PATIENCE_MS`` moves on to the next. When all have been asked in vain
-more than once there is a pause, twice as long each time: perhaps nobody has it, because whoever named it keeps it.
-Nothing is asked twice at once, and after many attempts an item is forgotten: whoever still needs it wants it again.
-Hashes name what they ask for, so a wrong answer cannot be taken for it.
+The peers known to have an item (the hints) are asked first, then all others. A reply without the item, or silence for
+``_PATIENCE_MS``, moves on to the next peer. After all peers have failed more than once, the fetcher pauses, twice as
+long each time: the node that named the item may be withholding it. An item has at most one open request. It is dropped
+after many attempts, and must then be wanted again. The hash identifies the item, so a wrong answer cannot be mistaken
+for it.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ class Fetcher:
     """The wanted items of one kind. It does no I/O: it returns the requests for the peer to send."""
 
     def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
-        """An item that fails ``is_needed`` is forgotten once everybody has been asked for it in vain."""
+        """An item is dropped if all peers have failed to send it and ``is_needed`` returns false."""
         self._is_needed = is_needed
         self._wanted: dict[bytes, _Wanted] = {}
         self.given_up = 0
-        """Items that were forgotten: too many are wanted, or nobody has sent them in many attempts."""
+        """The number of items dropped because too many were wanted, or because many attempts failed."""
 
     def __len__(self) -> int:
         return len(self._wanted)
@@ -70,7 +70,10 @@ class Fetcher:
         hints: tuple[bytes, ...],
         due_ms: Callable[[bytes, tuple[bytes, ...]], int] = lambda item, hints: 0,
     ) -> None:
-        """``due_ms`` gives the time of the first request for an item, which may be on its way already."""
+        """Add items to fetch.
+
+        ``due_ms`` returns the time of an item's first request, since it may be in transit already.
+        """
         for item in items:
             if item in self._wanted:
                 continue
@@ -81,11 +84,11 @@ class Fetcher:
             self._wanted[item] = _Wanted(hints, due_ms=due_ms(item, hints))
 
     def got(self, item: bytes) -> bool:
-        """The item is here. True if it was wanted."""
+        """Record that an item has arrived. Return whether it was wanted."""
         return self._wanted.pop(item, None) is not None
 
     def missing_at(self, peer: bytes, items: Iterable[bytes]) -> None:
-        """The peer reports that it lacks them, so ask the next peer at once."""
+        """Record that a peer lacks these items, so that the next peer is asked at once."""
         for item in items:
             wanted = self._wanted.get(item)
             if wanted is not None and wanted.asked == peer:

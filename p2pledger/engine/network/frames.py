@@ -1,7 +1,7 @@
 """Cuts the bytes of a session into frames: ``length (4, big-endian) || payload`` (docs/reference/protocol/network.md).
 
 The limit is checked as soon as the four bytes of a length are there, so a peer cannot make a node reserve memory for
-bytes that it announces and never sends. What is held is at most one frame under the limit and one read.
+bytes that it announces and never sends. The buffer holds at most one frame and one read.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
 
 
 def frame(payload: bytes) -> bytes:
-    """The bytes that carry one payload. ValueError for one that no peer would accept: that is a bug of the sender."""
+    """Return the frame for a payload. Raises ValueError if the payload is empty or too large."""
     if not 0 < len(payload) <= MESSAGE_LIMIT_BYTES:
         raise ValueError(f"a payload of {len(payload)} bytes does not fit a frame")
     return len(payload).to_bytes(HEADER_BYTES, "big") + payload
@@ -30,8 +30,8 @@ def frame(payload: bytes) -> bytes:
 class FrameReader:
     """Splits a byte stream into payloads: ``feed`` adds bytes, ``next_payload`` takes one, ``payloads`` does both.
 
-    ``limit_bytes`` applies to the next payload that is asked for: the handshake raises it when it is done, although
-    the first large frame may have come in the same read as its last small one.
+    ``limit_bytes`` is checked when a payload is taken, not when it is fed. The first large frame may arrive in the same
+    read as the end of the handshake, which raises the limit.
     """
 
     __slots__ = ("_buffer", "limit_bytes")
@@ -42,16 +42,16 @@ class FrameReader:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes that were fed and not yet given out."""
+        """The number of bytes that were fed and not yet returned."""
         return len(self._buffer)
 
     def feed(self, data: bytes | bytearray) -> None:
         self._buffer += data
 
     def next_payload(self) -> bytes | None:
-        """The payload of the next frame, or None until more bytes come.
+        """Return the payload of the next frame, or None if it is incomplete.
 
-        PeerFault ``frame_too_large`` or ``empty_frame``; the session is beyond repair then.
+        Raises PeerFault ``frame_too_large`` or ``empty_frame``, after which the session must end.
         """
         buffer = self._buffer
         if len(buffer) < HEADER_BYTES:
@@ -71,7 +71,7 @@ class FrameReader:
         return payload
 
     def payloads(self, data: bytes) -> list[bytes]:
-        """Feed, and the payloads of all frames that are whole now. Faults as with ``next_payload``."""
+        """Feed the data, and return the payloads of all complete frames. Raises like ``next_payload``."""
         payloads = []
         at = 0
         if not self._buffer:  # As nearly always: then nothing is copied but the payloads.

@@ -1,4 +1,4 @@
-"""Decides whether a node's final state is current: it has recently heard a quorum, and is level with it.
+"""Decides whether a node's final state is current: a quorum has recently confirmed its height.
 
 An idle network makes no blocks, so silence proves nothing. A node that wants to know sends a ``Probe`` with its own
 time. Each peer returns that time in a ``Confirmation``, with the greatest height that it may have helped to finalise:
@@ -18,8 +18,8 @@ node's own clock is used, so a confirmation that waited in a socket while the pr
 A validator with sessions to all others believes each witness about itself only. Any other node may have no session with
 most witnesses. It also believes what its neighbours have heard, and makes them probe in turn.
 
-Nodes probe only while somebody wants to know: for ``KEEP_MS`` after a read, or once for each ``ProbeWanted``. A peer of
-wire version 1 is sent the query ``status`` instead.
+Nodes probe only on demand: for ``KEEP_MS`` after a read, or once for each ``ProbeWanted``. A peer of wire version 1 is
+sent the query ``status`` instead.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ _STATUS_REQUESTS: Final = 2**62
 """Added to the time of a probe, to give the request number of a query ``status``."""
 
 _Claim = tuple[int, dict[bytes, int]]
-"""A height, and for some witnesses a time at which they knew of no greater one."""
+"""A height, and for each of some witnesses a time at which it knew no greater height."""
 
 
 class Freshness:
@@ -65,8 +65,9 @@ class Freshness:
         self.confirmed_ms: float = -inf
         """The newest time as of which a quorum has confirmed this node."""
         self.unopposed_ms: float = -inf
-        """The newest time as of which enough witnesses have confirmed this node that the rest are no quorum. It holds
-        unless one of them lies.
+        """The newest time as of which the witnesses that have not confirmed this node are too few for a quorum.
+
+        It is reliable only if no confirming witness lies.
         """
         self.due_ms: int | None = None
         self._levels: dict[bytes, int] = {}
@@ -231,7 +232,10 @@ class Freshness:
         self._claims.pop(key, None)
 
     def _note(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
-        """Record a sender's claim. Its oldest is kept too: under load a node may never reach the newest in time."""
+        """Record a sender's claim.
+
+        Keep its oldest claim too, since under load a node may never reach the newest in time.
+        """
         earlier = [claim for claim in self._claims.get(sender, ())[:1] if claim[0] < height]
         self._claims[sender] = [*earlier, (height, times)]
         self._count()

@@ -1,12 +1,12 @@
 """Handles history that a node cannot get by ordinary sync: pruned blocks and missing validator-set proofs.
 
-* **Blocks.** A node that is behind and gets no further asks its peers from which height on they keep blocks. Those that
-  have pruned the next block are not asked for it again. If all have, the node says so, and stops with
-  ``blocks_pruned``. One liar cannot stop a node that has taken part: more than f of the validators must be ahead.
+* **Blocks.** A node whose sync is stuck asks its peers for the oldest height that they keep. Those that have pruned the
+  next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. One liar
+  cannot stop a node that has taken part: more than f of the validators must be ahead.
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
-  It asks its peers for that epoch's proof, one after the other, and checks what comes.
+  It asks its peers for that epoch's proof, one after the other, and verifies the answer.
 
-Both use queries. Older programs answer a query that they do not know with a code, and keep the session.
+Both use queries. Older releases answer an unknown query with an error code, and keep the session.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _STORAGE: Final = 1
 
 
 class Gaps:
-    """Checks once a second while something is missing, and is idle otherwise."""
+    """Looks for missing blocks and proofs once a second while any are missing, and is idle otherwise."""
 
     def __init__(self, host: Host, talk: Talk) -> None:
         self._host, self._node, self._talk = host, host.node, talk
@@ -62,7 +62,7 @@ class Gaps:
         self._height = height
 
     def take(self, session: PeerSession, answer: Answer) -> None:
-        """Raises PeerFault for an unrequested answer, and for an invalid validator-set proof."""
+        """Handle a peer's answer. Raises PeerFault if it was not requested, or has an invalid validator-set proof."""
         if answer.request not in session.questions:
             raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
         session.questions.remove(answer.request)

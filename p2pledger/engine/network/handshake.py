@@ -4,15 +4,15 @@
     then both sides     accept   = [2, wire_version]        or   refuse = [3, code, sentence], and the session ends
 
 TLS has proved that the other end holds the key of the certificate it showed. ``hello`` is signed with the node key over
-the genesis, the role and the hashes of *both* certificates, so it is worth nothing in any other TLS session: somebody
-in the middle, or who kept an old one, shows another certificate, and the signature does not fit. A ``hello`` that comes
-back to its sender carries the sender's own key, and is refused for that.
+the genesis, the role and the hashes of *both* certificates, so it is invalid in any other TLS session: a man in the
+middle or a replaying attacker has a different certificate. A ``hello`` that comes back to its sender carries the
+sender's own key, and is refused for that.
 
 A node whose key is in an external signer signs ``hello`` with a session key instead, where TLS has shown that the other
 end understands that. Such a ``hello`` has type 4, and ends with the node key's delegation to the session key.
 
-A session is open when ``accept`` was both sent and received. Until then nothing else is read. What is checked, in this
-order, with the code of the refusal:
+A session is open when ``accept`` was both sent and received. Until then nothing else is read. The checks, in order, and
+their refusal codes:
 
     form                              malformed, unknown_role
     a wire version in common          unknown_wire_version
@@ -63,7 +63,7 @@ Admission = Callable[[Identity], tuple[str, str] | None]
 
 
 class Refused(P2PLedgerError):
-    """The other end does not want this session. ``code`` and ``what`` are its own words."""
+    """The other end refused the session. ``code`` and ``what`` are as it sent them."""
 
     code = "refused"
     exit_code = 4
@@ -116,7 +116,7 @@ class Refuse:
 
 
 def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
-    """PeerFault ``malformed`` for everything that does not belong into a handshake."""
+    """Decode a handshake frame. Raises PeerFault ``malformed`` for any other payload."""
     values = decode(payload, limit_bytes=HANDSHAKE_LIMIT_BYTES, what="handshake")
     kind = values[0] if type(values) is tuple and values else None
     if type(kind) is not int or kind not in (1, 2, 3, 4):
@@ -151,7 +151,7 @@ def _delegation(network_id: bytes, fields: Fields) -> Delegation:
 
 
 def hello_message(genesis_hash: bytes, role: int, own_certificate: bytes, peer_certificate: bytes) -> bytes:
-    """The bytes that ``hello`` signs. Certificates in DER, as the *sender* of hello sees them."""
+    """Return the bytes that ``hello`` signs. The certificates are DER, and "own" means the sender's."""
     hashes = sha256(own_certificate).digest(), sha256(peer_certificate).digest()
     return HELLO_TAG + encode((genesis_hash, role, *hashes))
 
@@ -173,9 +173,9 @@ class LocalEnd:
 class Handshake:
     """One side of a handshake, without I/O.
 
-    Send ``hello()``; give each payload that comes to ``receive`` and send what it returns, until ``identity`` is
-    there. PeerFault: this side refuses, and ought to say so with ``refusal``. Refused: the other side did.
-    ``claimed`` is who the other end says it is, proved or not, for the log.
+    Send ``hello()``. Pass each incoming payload to ``receive`` and send its result, until ``identity`` is set. On
+    PeerFault this side refuses, and should send ``refusal``. Refused means that the other side refused. ``claimed`` is
+    the other end's unverified identity, for the log.
     """
 
     __slots__ = (
@@ -233,7 +233,7 @@ class Handshake:
         ).encode()
 
     def receive(self, payload: bytes) -> bytes | None:
-        """The answer to send, if there is one."""
+        """Handle a payload, and return the answer to send, if any."""
         assert self.identity is None, "the handshake is over"
         message = decode_handshake(payload)
         if self._proved is None:

@@ -1,16 +1,16 @@
 """Block exchange in the chain family: blocks are announced, and only the blocks themselves prove a height.
 
-* A block is **announced** by its producer, and by everybody whose head it becomes, to those who may not know it. Its
-  engine validates it, even if it was received and dropped before.
-* A block whose ancestors are not known is fetched with them, as a **branch** from above, from whoever has shown it
-  (``branches.py``). What others follow is looked at once, when the session opens.
-* **How far the others are**: where authorities have seats, as far as more than f of them claim; elsewhere as far as
-  anybody claims, until its author was asked for the blocks and did not have them.
-* A node that is far behind asks one peer for a **piece of the chain** after the other, from below (``sync.py``); each
+* A block is **announced** by its producer, and by each node that adopts it as its head, to the peers that may lack it.
+  The receiver's engine validates it, even if it was received and dropped before.
+* A block whose ancestors are not known is fetched with them, as a **branch** from the tip down, from the peer that
+  announced it (``branches.py``). A peer's head is fetched once, when the session opens.
+* **The network's height** is the height that more than f authorities claim, if the engine has authorities. Otherwise
+  any peer's claim counts, until that peer fails to deliver the blocks.
+* A node that is far behind requests consecutive **pieces of the chain** from one peer, oldest first (``sync.py``); each
   block is validated as if it had been announced.
-* A node that starts **looks around** before it makes blocks, or it might make a chain alone.
+* A starting node **waits for its peers' heights** before it produces blocks, so that it does not fork on its own.
 
-Clocks differ and memories are short, so a single bad block is no reason to part; a peer that keeps sending them is
+A skewed clock or stale state can cause one bad block, so that ends no session. A peer that keeps sending them is
 disconnected (``peer_scores.py``).
 """
 
@@ -93,7 +93,7 @@ class HeaviestTalk(Talk):
     # --- branches, from above -------------------------------------------------------------------------------------
 
     def _serve_branch(self, session: PeerSession, block_id: bytes, limit: int) -> None:
-        """A block and its ancestors, newest first, as far as they are held and fit a message."""
+        """Send a block and its ancestors, newest first, as far as they are stored and fit in one message."""
         limit = min(limit, BRANCH_BLOCKS)
         if not self._host.may_ask(session, limit):
             return
@@ -134,7 +134,7 @@ class HeaviestTalk(Talk):
     # --- pieces of the chain, from below --------------------------------------------------------------------------
 
     def _serve_chain(self, session: PeerSession, from_height: int, limit: int) -> None:
-        """Final blocks from a height on, at least one if there is one."""
+        """Send the final blocks from a height on: at least one, if any exists."""
         limit = min(limit, SYNC_BLOCKS)
         if not self._host.may_ask(session, limit):
             return
@@ -188,7 +188,7 @@ class HeaviestTalk(Talk):
     def _begin_to_produce(self) -> None:
         """Start producing once enough genesis validators have reported their heights, and this node has caught up.
 
-        Or after some slots in any case, for they may be gone.
+        Start after some slots in any case, since those validators may be gone.
         """
         host, node, genesis = self._host, self._node, self._host.genesis
         if self._produce_at_ms is None:

@@ -26,17 +26,17 @@ from p2pledger.primitives.keys import verify
 LAST_VOTE: Final = "last_vote"
 """The query. It has no arguments: a node is told only of its own votes."""
 REQUEST: Final = 0
-"""Its request number, which ``gaps.py`` does not use."""
+"""The query's request number, which ``gaps.py`` does not use."""
 LATER_VOTE_KNOWN: Final = "later_vote_known"
 _WAIT_AFTER_QUORUM_MS: Final = 300
 _WAIT_AFTER_ANY_MS: Final = 3_000
-"""Votes may reach a quorum through others, so sessions with a whole quorum are not required."""
+"""The wait after any first answer. Votes may be relayed, so the node need not have sessions with a quorum."""
 _MAX_REMEMBERED: Final = 2_048
 _MAX_VOTES: Final = 8
 
 
 class LastVotes:
-    """Answers the query, and asks it if ``voted_view`` is given: the highest view in the node's vote log."""
+    """Answers the query ``last_vote``. Also sends it if ``voted_view``, the highest view in the vote log, is given."""
 
     def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
         self._host, self._node = host, host.node
@@ -76,7 +76,10 @@ class LastVotes:
         return votes
 
     def take(self, session: PeerSession, answer: Answer) -> None:
-        """Raises PeerFault for an answer that is malformed or was not asked for. An older program sends a code."""
+        """Handle a peer's answer.
+
+        Raises PeerFault if it is malformed or unrequested. An older release sends an error code.
+        """
         if REQUEST not in session.questions:
             raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
         session.questions.remove(REQUEST)

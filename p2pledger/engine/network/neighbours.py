@@ -1,8 +1,8 @@
 """The session graph of a network in which each node has only a few neighbours.
 
-Rings: in each, the nodes stand in an order that a hash of salt, ring and key decides, and everybody knows the two
-beside it. One ring connects all; a few of them, each in another order, make a graph of small diameter in which the loss
-of a node, or of several, separates nobody (a sum of random Hamiltonian cycles; Law and Siu 2003).
+The graph is a union of rings. Each ring orders the nodes by a hash of salt, ring number and key, and links each node to
+the two next to it. A few rings give a graph of small diameter that stays connected when several nodes fail (a sum of
+random Hamiltonian cycles; Law and Siu 2003).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ __all__ = ["neighbours_of"]
 
 
 def neighbours_of(keys: Collection[bytes], degree: int, salt: bytes) -> Mapping[bytes, frozenset[bytes]]:
-    """The neighbours of each node: about ``degree`` (rings may share a pair), at least two where there are so many.
+    """Return each node's neighbours: about ``degree``, as rings may share a pair, and at least two if possible.
 
     Equal keys, degrees and salts give equal neighbours, so every node can work them out for itself.
     """

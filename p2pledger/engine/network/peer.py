@@ -2,22 +2,21 @@
 
 Around the node it keeps
 
-* **sessions** with other nodes, one for each key at most, and any number of clients. Who is let in depends on the
-  profile (``admission.py``);
+* **sessions** with other nodes, one for each key at most, and any number of clients. Admission depends on the profile
+  (``admission.py``);
 * **gossip**: batches, votes, proposals and certificates go to all nodes, directly or through a leader (``routes.py``).
   Usually everybody is connected with everybody, and a busy maker's batches travel in pieces (``dispersal.py``). Where
   nodes have fewer sessions (``degree``) all this is relayed along a mesh (``relay.py``), and a node may find its peers
   by itself (``discovery.py``);
-* **batches** that a block names and that did not come: they are fetched (``fetch.py``);
+* **batches** that a block names and that are missing, which it fetches (``fetch.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
   current (``freshness.py``, ``reads.py``).
 
-What nodes say to each other about blocks, and how one that is behind catches up, depends on the family of consensus:
-``voting.py`` and ``heaviest.py`` answer the same questions (``block_exchange.py``).
+Block exchange and sync depend on the consensus family: ``voting.py`` and ``heaviest.py`` implement one interface
+(``block_exchange.py``).
 
-A peer that sends what no honest node sends (malformed bytes, bad signatures) is disconnected, and so is one that
-repeatedly sends invalid blocks (``peer_scores.py``). The reason is logged. Nobody gets answers without bound
-(``rate_limits.py``).
+A peer that violates the protocol (malformed bytes, bad signatures) is disconnected, and so is one that repeatedly sends
+invalid blocks (``peer_scores.py``). The reason is logged. Requests are rate-limited (``rate_limits.py``).
 """
 
 from __future__ import annotations
@@ -145,7 +144,7 @@ from p2pledger.primitives.responses.releases import RELEASE
 __all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
-"""The server's ``inline_us``."""
+"""The value that the server passes as ``Node.inline_us``."""
 _TOLD_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
@@ -154,7 +153,7 @@ _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Pi
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
 """Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
 _SOMEBODY: Final = bytes(32)
-"""The sender of a relayed payload. A node that relays one vouches only for its encoding."""
+"""The placeholder for the sender of a relayed payload. A relaying node vouches only for the encoding."""
 _RELAYED: Final = 0
 """The relay topic of a message's first transmission."""
 _REPEATS: Final = 255
@@ -185,14 +184,14 @@ class Peer:
         serves_parties: bool = False,
         application: Application[Any] | None = None,
     ) -> None:
-        """NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
+        """Raises NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
 
-        ``degree``: to how many neighbours things are pushed that all others relay; 0: everybody is connected with
-        everybody. ``discovery``: finds whom to call; without it the shell knows. ``traces``: mark what
-        happens to batches and blocks (``tracing.py``). ``routing``: where votes go; None: by the
-        distance and number of the validators (``routes.py``). ``inline_us``: see ``Node.inline_us``.
-        ``voted_view``: how far the vote log reaches; with it, the node asks for its last vote (``last_vote.py``).
-        ``application``: by default the securities market.
+        ``degree`` is the number of neighbours that messages are pushed to for relaying; 0 means a full mesh.
+        ``discovery`` finds peers to dial; without it the shell does. ``traces`` emits marks for batches and blocks
+        (``tracing.py``). ``routing`` sets where votes go; None chooses by the distance and number of validators
+        (``routes.py``). For ``inline_us``, see ``Node.inline_us``. ``voted_view`` is the highest view in the vote log;
+        if given, the node asks its peers for its last vote (``last_vote.py``). ``application`` is the securities market
+        by default.
         """
         self.name = name
         self.genesis = genesis
@@ -221,10 +220,10 @@ class Peer:
         self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
         """The final height, the members' root and the epoch at the last review of the sessions."""
         self._reading_rights: tuple[int | bytes, ...] = ()
-        """The epoch and the root of the rights to read, when the sessions of nodes were last looked at."""
+        """The epoch and the root of the read permissions at the last review of the nodes' sessions."""
         self._refused_questions = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
-        """Whether the shell knows a key as that of a validator, while the state here is too old to know it."""
+        """Returns whether the shell knows a key to be a validator's, although the local state is too old to show it."""
         self._introduced: set[bytes] = set()
         """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
@@ -234,7 +233,7 @@ class Peer:
         self._out: list[Effect] = []
         self._asking: set[int] = set()
         self._trials: list[tuple[PeerSession, Query, Finish]] = []
-        """The queries that run programs. Only the first is computed, so that the other workers serve consensus."""
+        """The queries that run ledger programs. Only one runs at a time, so that the other workers serve consensus."""
         self.has_news = False
         """Whether an event since the last ``look_around`` may have changed more than the node."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
@@ -283,7 +282,7 @@ class Peer:
         return frozenset(self.nodes)
 
     def has_called(self, key: bytes) -> bool:
-        """Return whether the node of this key is connected, or was among the last ones refused."""
+        """Return whether the node with this key is connected, or was refused recently."""
         return key in self.nodes or self._admission.has_refused(key)
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
@@ -658,7 +657,7 @@ class Peer:
         self._out.append(Send(session.number, payload, overtakes=overtakes))
 
     def _work_out_answer(self, session: PeerSession, query: Query, finish: Finish) -> None:
-        """A question over the whole state is answered in a ``Compute``, one at a time for each client."""
+        """Answer a heavy query in a ``Compute`` effect. Each client may have one running."""
         if session.number in self._asking:
             self._answer(session, Answer(query.request, "busy", ("your previous query of this kind is still running",)))
             return
@@ -817,7 +816,7 @@ class Peer:
             self._out.append(Mark(Stage.ARRIVED, item, len(data), is_block))
 
     def _punish(self, sender: bytes, code: str) -> None:
-        """Score an offence. It ends the session, at once or when there were others."""
+        """Score an offence, and end the session if it is grave or the peer has reached the limit."""
         points = self._conduct.offend(sender, code, self.now_ms, is_grave=not self._talk.is_lenient)
         offender = self.nodes.get(sender)
         if offender is None:

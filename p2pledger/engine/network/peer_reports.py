@@ -18,7 +18,7 @@ REQUEST: Final = 2**62 - 1
 
 
 class PeerReports:
-    """Always answers, and asks only once the shell has set ``asks``."""
+    """Answers the query ``release``, and sends it to peers once the shell has set ``asks``."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -35,7 +35,10 @@ class PeerReports:
             self._host.send(session, Query(REQUEST, RELEASE, ()))
 
     def takes(self, session: PeerSession, answer: Answer) -> bool:
-        """Return whether this answers the query, and note it if so. PeerFault if it is malformed."""
+        """Record a peer's answer to ``release``, or return False for any other answer.
+
+        Raises PeerFault if it is malformed.
+        """
         if answer.request != REQUEST or REQUEST not in session.questions:
             return False
         session.questions.remove(REQUEST)

@@ -19,7 +19,7 @@ _LUCK_POINTS: Final = 5
 _MOST_LUCK_POINTS: Final = 45
 """The cap on points for accidental offences. It is too low to end a session or to ban a peer."""
 _FADE_MS: Final = 2_000
-"""In this time one point is forgotten."""
+"""The time in which a score decays by one point."""
 _REMEMBERED: Final = 1_024
 _PERHAPS_LUCK: Final = frozenset({"from_the_future", "below_final"})
 """The offences that a slightly wrong clock or a long absence can cause."""
@@ -44,7 +44,7 @@ class Conduct:
         return 0 if record is None else max(0, record.points - (now_ms - record.at_ms) // _FADE_MS)
 
     def offend(self, key: bytes, code: str, now_ms: int, *, is_grave: bool = False) -> int:
-        """Count an offence; how many points the peer has now. A grave one reaches the limit by itself."""
+        """Count an offence, and return the peer's new score. A grave offence reaches the limit at once."""
         self.offences += 1
         before = self.points(key, now_ms)
         if code in _PERHAPS_LUCK and not is_grave:
@@ -57,5 +57,5 @@ class Conduct:
         return points
 
     def is_shunned(self, key: bytes, now_ms: int) -> bool:
-        """Whether this peer has offended so much that it should stay away for a while."""
+        """Return whether this peer's score is high enough for a temporary ban."""
         return 2 * self.points(key, now_ms) >= LIMIT_POINTS

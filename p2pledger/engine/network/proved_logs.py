@@ -27,7 +27,7 @@ from p2pledger.primitives.responses.queries import LogAnswer
 LOG: Final = "log"
 _MAX_BLOCKS: Final = 64
 _MAX_READ_BYTES: Final = 1_048_576
-"""A page ends after so many blocks or bytes of batches, because the main loop reads them."""
+"""The limits of one page, in blocks and in bytes of batches. They are small because the main loop reads the page."""
 _PAGE_BYTES: Final = 524_288
 _BYTES_A_US: Final = 8
 """The speed of decoding a block of small entries."""
@@ -62,7 +62,10 @@ def _certificate(node: Node) -> tuple[tuple[bytes, ...], bytes] | None:
 
 
 def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
-    """Return the test of whether the answer has news. A refusal never waits, so its time reveals nothing."""
+    """Return a function that tests whether there are new entries.
+
+    A refusal never waits, so its timing reveals nothing.
+    """
     with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
         subject, height, _, is_certified = _arguments(query)
         newest = node.application.log_head(node.final_version, subject, reader)

@@ -1,4 +1,4 @@
-"""Questions that a client may ask a node: all about the newest final state, each answered in one consistent read.
+"""The queries that a node answers. Each is one consistent read of the newest final state.
 
 The node answers those about blocks and proofs, and its application the others. The kinds, their arguments and
 their results are listed in docs/reference/protocol/queries.md.
@@ -53,7 +53,7 @@ _REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
 FAILED: Final = "failed"
 """The error code of a query that failed because of a bug in this node."""
 CHECK: Final = "check"
-"""The kind of a call of pre-trade checks. Its answer is advice and no promise, so it waits for nothing."""
+"""The query kind of pre-trade checks. The answer is only advice, so it is never delayed."""
 RECENT: Final = "recent"
 """The kind of the query that follows a stream. It waits in ``stream_waits.py``."""
 _CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
@@ -141,9 +141,9 @@ def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
 
 
 def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", session: str = "") -> Answer:
-    """The answer to one query. Bad questions get a code and a sentence, never an error.
+    """Return the answer to a query. An invalid query gets an error code and a message, and raises nothing.
 
-    ``reader`` is the public key of the session that asks, ``session`` its name: they decide how much is told.
+    ``reader`` is the session's public key and ``session`` its name. They decide what the answer may reveal.
     """
 
     def respond() -> answers.Reply | answers.ForksAnswer:
@@ -218,7 +218,7 @@ def _whole_block(node: Node, height: int) -> answers.BlockAnswer:
 
 
 def _block_parts(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
-    """For a node that repairs its copy: the parts that are intact here. The others are empty."""
+    """Answer a node that is repairing a block. Parts that are damaged here are empty."""
     height, archive = fields.integer("height", most=2**62), node.archive
     if not reader.reads_all:
         raise reader.refusal("the parts of a block")
@@ -250,7 +250,7 @@ def _lookup(node: Node, fields: Fields, reader: Access) -> answers.LookupAnswer:
 
 
 def effort_of(query: Query, node: Node) -> Effort:
-    """Return where the answer is computed. Unless it is light, it comes from ``heavy_answer``."""
+    """Return how expensive a query is. All but light ones are answered by ``heavy_answer``."""
     if query.kind in node.application.query_kinds:
         return node.application.effort(query, node)
     return Effort.HEAVY if query.kind in _HEAVY else Effort.LIGHT
@@ -291,7 +291,7 @@ def _place(fields: Fields, reader: Access) -> tuple[int, bytes]:
 
 
 def _certified(node: Node) -> tuple[core.Version, int, bytes]:
-    """The newest state whose root stands in a final header, its height, and that header's finalisation.
+    """Return the newest state whose root is in a final header, its height, and that header's finalisation.
 
     In the chain family there is no finalisation: the blocks above the header are the proof.
     """
@@ -307,7 +307,7 @@ def _certified(node: Node) -> tuple[core.Version, int, bytes]:
 
 
 def _head(node: Node, fields: Fields, reader: Access) -> answers.HeadAnswer:
-    """The chain that is followed now."""
+    """Answer the query ``head`` with the tip of the chain that the node follows."""
     block = node.head.entry.block
     final = node.final_block.id
     return answers.HeadAnswer(block.height, block.id, node.head_weight, node.final_height, final, node.head.reason)
@@ -334,9 +334,9 @@ def _forks(node: Node, fields: Fields, reader: Access) -> answers.ForksAnswer:
 
 
 def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> tuple[Callable[[], Answer], int]:
-    """The work that answers a query that is not light, pure over the pinned final state, and its cost in microseconds.
+    """Return a function that answers a heavy query from the pinned final state, and its cost in microseconds.
 
-    ``reader`` and ``session`` as in ``answer``.
+    ``reader`` and ``session`` are as in ``answer``.
     """
     scope = reader_of(node, reader, session)
     if query.kind == "snapshot":

@@ -17,7 +17,7 @@ _PER_S: Final = 1_024
 
 @dataclass(slots=True)
 class Allowance:
-    """Tokens of one session; full at the beginning."""
+    """The token bucket of one session. It starts full."""
 
     refused: int = 0
     _tokens_ms: int = _MOST * 1_000

@@ -1,8 +1,9 @@
 """Prevents a node from presenting a stale state as the current one.
 
 A query about the present is answered at once while the node is current (``freshness.py``). Otherwise it waits up to
-``WAIT_MS`` for a confirmation, and is then answered with a mark. A client of wire version 1 cannot read a mark, so it
-is refused with the code ``stale``, unless the validators that have not confirmed the node are too few to make a block.
+``WAIT_MS`` for a confirmation, and is then answered with a mark that says whether it is stale. A client of wire version
+1 cannot read a mark, so it is refused with the code ``stale``, unless the validators that have not confirmed the node
+are too few to make a block.
 
 The query ``current`` may name a height. It then waits in the same way until a later block is final, so that a client
 can follow the chain without polling. The query ``log`` waits for entries (``proved_logs.py``).
@@ -28,7 +29,7 @@ _QUERY_BYTES: Final = 512
 """The bytes charged for a waiting query in addition to its frame."""
 
 Finish: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
-"""Adds the mark to an answer."""
+"""A function that adds the staleness mark to an answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +46,10 @@ def _unchanged(answer: Answer) -> Answer:
 
 
 class Reads:
-    """``respond`` answers a query from the present final state; ``refuse`` sends an answer as it is."""
+    """The queries that wait for a confirmation.
+
+    ``respond`` answers one from the final state, and ``refuse`` sends a given answer.
+    """
 
     def __init__(
         self,

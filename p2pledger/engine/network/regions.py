@@ -4,7 +4,7 @@ Source: medians (p50) of TCP round trips between the regions of Amazon Web Servi
 (https://www.cloudping.co), in the copy that the commonware estimator carries (commonwarexyz/monorepo,
 examples/estimator/src/p50.json, 2025). Milliseconds, in the direction from the row to the column; the other one differs
 by a percent or two. One way is taken to be half of it. Between two nodes of one region it is the region's own figure,
-which is mostly the time of the measuring program.
+which is mostly the time of the measuring tool.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ REGIONS: Final = MappingProxyType(
         "sydney": "ap-southeast-2",
     }
 )
-"""name here -> name at the cloud, in the order of the table"""
+"""The provider's name for each region, in the order of the table."""
 
 _ROUND_TRIP_MS: Final = (
     (4.0, 9.3, 17.6, 12.2, 22.9, 92.7, 142.4, 204.0, 129.3, 160.4, 193.1, 227.0, 251.3),
@@ -48,7 +48,7 @@ _ROUND_TRIP_MS: Final = (
     (2.8, 106.9),
     (4.1,),
 )
-"""A row holds its own region first, then those that follow it."""
+"""Each row has a region's round trips to itself and to the regions after it."""
 
 
 def one_way_ms(one: str, other: str) -> float | None:

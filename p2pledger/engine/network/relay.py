@@ -1,27 +1,25 @@
 """The gossip relay: payloads are pushed along a mesh and announced to other neighbours, in pieces if they are large.
 
-Theory. Where everybody has a session with everybody, a payload is pushed once to each, and that is the least there can
-be. Where sessions are fewer, somebody must pass it on, and then a node hears the same thing from several sides. What
-keeps that cheap (the ideas are those of gossipsub 1.1 and 1.2, Vyzovitis et al. 2020, and of Plumtree, Leitao et al.
-2007) is to push over few sessions, the *mesh*, and to announce over the others:
+In a full mesh a payload is sent once to each node. With fewer sessions, nodes must forward it, and so receive
+duplicates. To limit those, a node pushes over a few sessions, the *mesh*, and only announces over the others. The ideas
+are from gossipsub 1.1 and 1.2 (Vyzovitis et al. 2020) and Plumtree (Leitao et al. 2007).
 
-* **small** payloads (up to 16 KiB) are pushed whole along the mesh by everybody who gets them first and finds them in
-  order (``accept``); a duplicate costs little. Every half second what is new is announced to all who may lack it: so
-  what a full queue dropped, or a link of the mesh lost, is fetched all the same;
-* **large** payloads are pushed by their origin, to whom nobody can have sent it; everybody else announces them as soon
-  as the *head* has come, and they are fetched from the first who did. A head names the hash of each piece of 64 KiB, so
-  pieces are passed on as they come, before the whole is there, and nobody can slip in another. A large payload comes in
-  once.
+A **small** payload (up to 16 KiB) is pushed whole along the mesh by each node that gets it for the first time and finds
+it valid (``accept``). Every half second, new payloads are announced to the neighbours that may lack them, which repairs
+losses from full queues and broken links.
 
-The mesh. A node links with some ``degree`` of its neighbours: below two thirds of it it asks further ones, above twice
-as many it lets some go, the worst first, but never so that fewer than a third are sessions that it dialled itself
-(whoever dials a node in masses must not own its mesh). A neighbour's *score* grows with what it was the first to bring,
-falls with promises that it did not keep, and fades. A neighbour that sends a piece that does not fit its hash is
-disconnected.
+A **large** payload is pushed only by its origin. Other nodes announce it as soon as they have its *head*, and it is
+fetched from the first announcer, so a node receives it once. The head lists the hash of each 64 KiB piece, so pieces
+can be verified and forwarded before the payload is complete.
 
-Everything is bounded: ids that were seen, payloads that are kept to be passed on, payloads under way, questions
-answered. What is refused for want of room is counted. Pure: ``now_ms`` comes in, messages to send are taken from
-``out``; choices that need chance take it from a hash of the node's key and the count of its choices.
+A node keeps about ``degree`` neighbours in its mesh. Below two thirds of that it adds some, and above twice that it
+drops the worst. It keeps a third of them outbound, so that a flood of inbound connections cannot take over its mesh. A
+neighbour's *score* rises with first deliveries, falls with announced payloads that it fails to deliver, and decays. A
+neighbour that sends a piece with a wrong hash is disconnected.
+
+Seen ids, cached payloads, incomplete payloads and answered requests are all bounded, and refusals for lack of room are
+counted. The module does no I/O: the caller passes ``now_ms`` and takes messages from ``out``. Randomness is a hash of
+the node's key and a counter.
 """
 
 from __future__ import annotations
@@ -81,7 +79,7 @@ _SHUNNED_BELOW: Final = -20
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """A payload that came for the first time, and from which neighbour."""
+    """A newly received payload, and the neighbour that sent it."""
 
     topic: int
     data: bytes
@@ -139,7 +137,7 @@ class Neighbour:
 
 @dataclass(slots=True)
 class _Kept:
-    """A payload that is complete, to be passed on to whoever asks."""
+    """A complete payload, cached to answer requests."""
 
     messages: tuple[Message, ...]
     size_bytes: int
@@ -169,11 +167,12 @@ class _Wanted:
 
 
 class Relay:
-    """The payloads of one node. ``relays``: pass on what others bring; not where everybody is connected with everybody.
+    """The relay of one node. The caller must empty ``out`` after each call.
 
-    ``degree``: neighbours to which payloads are pushed. ``out`` is to be emptied by the caller after each call.
-    ``patience_ms``: how long a neighbour may take for a payload that it owes. ``shuns``: ignore those with a low score.
-    ``max_incomplete_bytes``: the room for payloads under way from all neighbours; each also has a limit of its own.
+    ``relays`` enables forwarding, which a full mesh does not need. ``degree`` is the number of neighbours that get
+    pushes. ``patience_ms`` is the time that a neighbour has to deliver a requested payload. ``shuns`` ignores
+    neighbours with a low score. ``max_incomplete_bytes`` bounds the incomplete payloads of all neighbours together;
+    each also has its own limit.
     """
 
     def __init__(
@@ -209,7 +208,7 @@ class Relay:
     # --- neighbours -------------------------------------------------------------------------------------------------
 
     def opened(self, key: bytes, *, is_dialled: bool) -> None:
-        """A session with a node. Without relaying, everybody is linked from the beginning."""
+        """Add a neighbour. Without relaying, every neighbour joins the mesh at once."""
         neighbour = self.neighbours[key] = Neighbour(is_dialled, is_linked=not self._relays)
         if self._relays and len(self._linked()) < self._degree:
             self._link(key, neighbour)
@@ -256,7 +255,7 @@ class Relay:
     # --- payloads ---------------------------------------------------------------------------------------------------
 
     def publish(self, topic: int, data: bytes, now_ms: int) -> bytes:
-        """Spreads a payload of this node's own; its id. ValueError for one that is too large: that is a bug above.
+        """Spread one of this node's payloads, and return its id. Raises ValueError if it is empty or too large.
 
         A payload that was seen before is not spread again.
         """
@@ -284,7 +283,7 @@ class Relay:
         return identifier
 
     def receive(self, key: bytes, message: Message, now_ms: int) -> list[Delivery]:
-        """A message of a neighbour. PeerFault ``bad_piece`` or ``wrong_role`` for what no honest node sends."""
+        """Handle a neighbour's message. Raises PeerFault ``bad_piece`` or ``wrong_role`` for a protocol violation."""
         neighbour = self.neighbours.get(key)
         if neighbour is None:
             return []
@@ -512,7 +511,7 @@ class Relay:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def heartbeat(self, now_ms: int) -> None:
-        """Every ``HEARTBEAT_MS``: announce what is new, ask again for what did not come, keep the mesh in order."""
+        """Announce new payloads, repeat overdue requests and maintain the mesh. Call it every ``HEARTBEAT_MS``."""
         self._now_ms = now_ms
         self._heartbeats += 1
         self._announce()

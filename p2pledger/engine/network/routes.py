@@ -52,14 +52,17 @@ class Routing(StrEnum):
     ALL_TO_ALL = "all-to-all"
     """For few validators that are far apart."""
     COLLECTED = "collected"
-    """For few validators that are near. Their processors set the latency, so they finish one block before the next."""
+    """For few validators that are near each other.
+
+    CPU time sets the latency, so they finish one block before the next.
+    """
     OVERLAPPING = "overlapping"
     """For many validators. A block is proposed while its parent is being finalised, and both share their messages."""
 
 
 @dataclass(slots=True)
 class _OwnBatch:
-    """A batch that only leaders have been sent. ``view`` is that of the last one; it is streamed at ``due_ms``."""
+    """A batch that was sent only to leaders. ``view`` is the last such leader's. At ``due_ms`` it is sent to all."""
 
     size_bytes: int
     view: int = -1
@@ -76,7 +79,7 @@ class Routes:
         self._routing = routing
         self._leaders_ahead = 1
         self._engine: Simplex | None = None
-        """The engine that knows the collectors; None after a change of the sessions."""
+        """The engine that was given the current collectors; None after the sessions have changed."""
         self._probe_view = 0
         self._allowance_bytes = 0
         """The bytes of own batches that may be on their way through leaders."""
@@ -138,7 +141,7 @@ class Routes:
             self._host.send(session, Pong(ping.sent_ms))
 
     def ponged(self, session: PeerSession, pong: Pong) -> None:
-        """A peer that lies about its distance only changes the route of votes, which is safe either way."""
+        """Measure a peer's distance from its pong. A lie only changes the route of votes, which is safe either way."""
         if not session.pings_left:
             return
         session.pings_left -= 1

@@ -18,7 +18,10 @@ _KNOWN_BLOCKS: Final = 512
 
 @dataclass(slots=True)
 class PeerSession:
-    """``final_height``, ``head_height`` and ``head`` are what the other end claims; a client claims nothing."""
+    """A session with a node or client.
+
+    ``final_height``, ``head_height`` and ``head`` are a node's unverified claims.
+    """
 
     number: int
     identity: Identity
@@ -30,21 +33,21 @@ class PeerSession:
     allowance: Allowance = field(default_factory=Allowance)
     _known: dict[bytes, None] = field(default_factory=dict)
     first_height: int = 1
-    """The oldest block that it keeps, as far as it has said."""
+    """The height of the oldest block that the other end reports keeping."""
     questions: set[int] = field(default_factory=set)
-    """The request numbers of queries that it has not answered yet."""
+    """The request numbers of queries that the other end has not answered yet."""
     is_near: bool = False
-    """Whether it has answered a ping quickly (``routes.py``)."""
+    """Whether the other end has answered a ping quickly (``routes.py``)."""
     pings_left: int = 0
     probe_due_ms: int = 0
-    """When it may be probed again, if it has not answered the last probe (``freshness.py``)."""
+    """When to repeat an unanswered probe (``freshness.py``)."""
     last_vote: Vote | None = None
-    """The last vote that it has sent, unchecked (``last_vote.py``)."""
+    """The last vote received from the other end, unverified (``last_vote.py``)."""
     release: NodeRelease | None = None
-    """The program that it runs (``peer_reports.py``)."""
+    """The release that the other end runs (``peer_reports.py``)."""
     release_asked_ms: int = 0
     clock_offsets_ms: tuple[int, int] | None = None
-    """The bounds of its Unix time minus this node's steady clock."""
+    """The lower and upper bounds of the other end's Unix time minus this node's steady clock."""
 
     @property
     def key(self) -> bytes:

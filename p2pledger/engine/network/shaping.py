@@ -1,26 +1,25 @@
 """A model of a link's effect on a byte stream. It is pure: it computes arrival times, and never drops data.
 
-A node has one *uplink*. Whatever it sends, to whomever, leaves through it, one byte after the other; while it is busy,
-the next bytes wait. Behind it lies a *link* for each session, which takes its time:
+A node has one *uplink*. All its outgoing bytes queue there. Each session then has its own *link*, which adds delay:
 
     departure    when the last byte has left: after what is ahead of it in the uplink, and as fast as that carries it
     travel       the one-way latency, and up to as much jitter more, drawn evenly
     repair       what was lost on the way is sent again (below)
     arrival      departure + travel + repair, but never before what was sent earlier: a session is one stream
 
-*Loss* takes nothing from a stream of TCP but time. Each packet is lost with the stated probability. If three packets
-of the same piece follow it, their acknowledgements tell, and it comes one round trip later (RFC 5681, fast
-retransmit); else a timer does, after a round trip and 200 ms (RFC 6298 with the least variance that Linux assumes),
-and that wait doubles while the packet is lost again. All behind it waits as well.
+*Loss* only delays a TCP stream. Each packet is lost with the stated probability. If three packets of the same piece
+follow it, their acknowledgements reveal the loss, and it arrives one round trip later (RFC 5681, fast retransmit);
+otherwise a timer resends it, after a round trip and 200 ms (RFC 6298 with the least variance that Linux assumes), and
+that wait doubles while the packet is lost again. All later data waits too.
 
-A *congestion window*, where it is asked for, limits what may be under way without an acknowledgement: 10 packets at
-first (RFC 6928), doubling with every round trip in which it was used, growing by a packet a round trip after a loss,
-which halves it (RFC 5681), and back to 10 packets when nothing was sent for as long as the timer takes. A node that
-streams a block into a connection that was idle pays for it in round trips, and that is often what decides how fast
-blocks spread. Without the option a link behaves like one whose window is always open.
+The optional *congestion window* limits the unacknowledged bytes: 10 packets at first (RFC 6928), doubling with every
+round trip in which it was used, growing by a packet a round trip after a loss, which halves it (RFC 5681), and back to
+10 packets when nothing was sent for as long as the timer takes. A node that streams a block into a connection that was
+idle pays for it in round trips, and that is often what decides how fast blocks spread. Without the option a link
+behaves like one whose window is always open.
 
-What is not modelled: packets that overtake each other, what acknowledgements and repeated packets take of the
-bandwidth, queues in routers, the receiver's own line. Times are integers of microseconds; sizes are bytes of frames.
+Not modelled: reordering, the bandwidth of acknowledgements and retransmissions, router queues, and the receiver's
+downlink. Times are integers of microseconds; sizes are bytes of frames.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ SEGMENT_BYTES: Final = 1_448
 """The TCP payload of one Ethernet packet, with timestamps enabled."""
 INITIAL_WINDOW_BYTES: Final = 10 * SEGMENT_BYTES
 TURN_BYTES: Final = 65_536
-"""Bytes of one turn of sessions that share an uplink, where the sender can wait (``transport/session.py``)."""
+"""The bytes that a session sends before it yields a shared uplink to the next (``transport/session.py``)."""
 _LARGEST_WINDOW_BYTES: Final = 4 * 1_048_576
 """The approximate size of a kernel's buffer for one connection."""
 _TELLING_PACKETS: Final = 3
@@ -51,7 +50,7 @@ class Chance(Protocol):
     """A random generator, such as ``random.Random``."""
 
     def random(self) -> float:
-        """At least 0, less than 1."""
+        """Return a number that is at least 0 and less than 1."""
         ...
 
 
@@ -83,7 +82,7 @@ UNSHAPED: Final = LinkShape()
 
 
 class Passage(NamedTuple):
-    """When the last byte has left the sender, and when it is at the other end."""
+    """The times at which the last byte leaves the sender and reaches the receiver."""
 
     departure_us: int
     arrival_us: int
@@ -91,7 +90,7 @@ class Passage(NamedTuple):
 
 @dataclass(slots=True)
 class Uplink:
-    """A line that carries one byte after the other. ``bytes_per_s`` 0: at once."""
+    """A line that sends bytes in order at a fixed rate. A ``bytes_per_s`` of 0 means unlimited."""
 
     bytes_per_s: int = 0
     _free_ns: int = 0
@@ -102,7 +101,7 @@ class Uplink:
         return size_bytes * 1_000_000 // self.bytes_per_s if self.bytes_per_s else 0
 
     def send(self, now_us: int, size_bytes: int) -> int:
-        """When the last of these bytes has left, behind all that was sent before."""
+        """Queue bytes after all earlier ones, and return when the last of them leaves."""
         if not self.bytes_per_s:
             return now_us
         start_ns = max(self._free_ns, now_us * 1_000)
@@ -175,7 +174,7 @@ class Link:
         return wait_us
 
     def _first_lost(self, packets: int) -> int | None:
-        """Which packet is the first to be lost, from one draw: the inverse of a geometric distribution."""
+        """Return the index of the first lost packet, or None, from one draw of a geometric distribution."""
         draw, kept = self.chance.random(), 1.0
         # Almost always the whole piece comes through, which one comparison tells.
         if draw < (1.0 - self.shape.loss) ** packets:
@@ -190,7 +189,7 @@ class Link:
     # --- the congestion window --------------------------------------------------------------------------------------
 
     def _through_window(self, now_us: int, size_bytes: int) -> int:
-        """When the last byte has left, if no more may be under way than the window allows."""
+        """Return when the last byte leaves, under the limit of the congestion window."""
         shape, time_us, departure_us, left_bytes = self.shape, now_us, now_us, size_bytes
         self._confirm(now_us)
         if not self._unconfirmed and now_us - self._departure_us > shape.timeout_us:

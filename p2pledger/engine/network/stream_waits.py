@@ -41,7 +41,7 @@ class StreamWaits:
     def __init__(self, host: Host, freshness: Freshness, reads: Reads) -> None:
         self._host, self._freshness, self._reads = host, freshness, reads
         self._waiting: dict[_Waiting, None] = {}
-        """In the order of their deadlines."""
+        """The waiting queries, ordered by deadline."""
         self._by_stream: dict[bytes, dict[_Waiting, None]] = {}
         self._counts: dict[int, int] = {}
         self._ready: dict[_Waiting, None] = {}

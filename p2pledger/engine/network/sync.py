@@ -1,19 +1,19 @@
 """Catching up: which peer to ask for the next piece of the chain of final blocks.
 
-There is one outstanding request at a time, and the next one waits for the execution of the answer. Whoever claims a
-greater final height may be asked; a claim is only words, so:
+There is one outstanding request at a time, and the next one waits for the execution of the answer. Any peer that claims
+a greater final height may be asked. Claims are unverified, so:
 
 * Under simplex a piece carries its proof. A peer that does not answer within two seconds is passed over for the next
   one.
 * In the chain family nothing proves a height but the blocks themselves, each of which is validated as if it had been
-  announced. A peer that was asked and did not bring the node forward within two seconds is not believed any more, until
-  it claims something anew. A peer that was only silent, as when the node has used up its allowance, renews its claim by
-  announcing a block far ahead, or after half a minute, since an idle network announces none. A piece may overlap what
-  is known: the next one then begins after it.
+  announced. If a peer does not advance the node within two seconds, its claim is ignored until it makes a new one. A
+  peer that was only silent, as when the node has used up its allowance, renews its claim by announcing a block far
+  ahead, or after half a minute, since an idle network announces none. A piece may overlap what is known: the next one
+  then begins after it.
 
-A peer keeps its turn only while its pieces are long, and each is executed within two seconds. One that sends a block
-now and then would otherwise keep the node behind for as long as it likes, and under pow and pos a minority's chain
-could then stop the node. The execution of a piece goes on after its sender's turn.
+The node stays with a peer only while its pieces are long, and each is executed within two seconds. One that sends a
+block now and then would otherwise keep the node behind for as long as it likes, and under pow and pos a minority's
+chain could then stop the node. A piece's execution continues after the node has moved to another peer.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ PIECE_BYTES: Final = 768 * 1024
 FAR_BEHIND: Final = 64
 """The lag in blocks beyond which the chain is synced upwards in pieces, rather than fetched from the tip down."""
 _PATIENCE_MS: Final = 2_000
-"""Longest time until an answer comes, or brings the node forward."""
+"""The time within which an answer must arrive, or advance the node."""
 _RETRY_MS: Final = 30_000
 """Longest time until a silent peer is believed again."""
 
@@ -45,8 +45,7 @@ _RETRY_MS: Final = 30_000
 def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession], *, is_relaying: bool) -> int:
     """The greatest final height that more than f of the validators, by weight, claim to have reached.
 
-    Where there are not sessions with all (``is_relaying``), the neighbours stand for them: what they claim has to be
-    proved anyway.
+    Without sessions to all validators (``is_relaying``), only the neighbours count. Their claims must be proved anyway.
     """
     claims = sorted(((other.final_height, key) for key, other in sessions.items()), reverse=True)
     seats = [
@@ -64,7 +63,7 @@ def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession
 
 
 def require_linked(blocks: list[Block]) -> None:
-    """PeerFault ``bad_chain`` unless each block is the parent of the next one, and there is one."""
+    """Raise PeerFault ``bad_chain`` if the list is empty, or a block is not the parent of the next."""
     if not blocks or any(later.header.parent != earlier.id for earlier, later in pairwise(blocks)):
         raise PeerFault("the blocks of a chain segment are not linked", code="bad_chain")
 
@@ -78,12 +77,12 @@ class Sync:
     _peer: bytes | None = None
     _tried: set[bytes] = field(default_factory=set)
     _from_height: int | None = None
-    """Where the next piece begins, once one has come; else above the own final block. (Chain family.)"""
+    """The first height of the next piece; None to start above the node's final block. Chain family only."""
     _awaited: bytes | None = None
-    """The last block of a piece that has come and is not executed yet. (Chain family.)"""
+    """The id of the last block of a received piece, until that block is executed. Chain family only."""
     _own_height: int = 0
     _brought_news: bool = False
-    """Whether the last piece was long enough for its sender to keep its turn. (Chain family.)"""
+    """Whether the last piece was long enough to ask its sender again. Chain family only."""
     _connects: bool = True
     """Whether the last piece extends a known block. A rival chain's piece does not, however ours grows meanwhile."""
     _asked_height: int = 0
@@ -107,7 +106,7 @@ class Sync:
         session.final_height = max(session.final_height, self._silent.pop(session.key, 0))
 
     def is_long(self, piece: Iterable[tuple[Block, bytes]]) -> bool:
-        """Return whether a piece, as blocks with their encodings, has much of the range that was requested."""
+        """Return whether a piece covers enough of the requested range. Its items are blocks with their encodings."""
         sizes = [len(data) for block, data in piece if block.height >= self._asked_height]
         return len(sizes) >= FAR_BEHIND or 2 * sum(sizes) >= PIECE_BYTES
 
@@ -121,7 +120,7 @@ class Sync:
         is_news: bool = True,
         connects: bool = True,
     ) -> bool:
-        """Note a piece, or return False if it was not requested. With ``is_news`` the peer keeps its turn."""
+        """Record a piece, or return False if it was not requested. With ``is_news`` the same peer is asked again."""
         if self._peer != key or self._awaited is not None:
             return False
         if self.is_proved:
@@ -140,7 +139,10 @@ class Sync:
         now_ms: int,
         is_executed: Callable[[bytes], bool],
     ) -> tuple[PeerSession, int] | None:
-        """Whom to ask now, and from which height on. ``own_height`` is the executed head's in the chain family."""
+        """Return the peer to ask now and the first height, or None.
+
+        In the chain family, ``own_height`` is that of the executed head.
+        """
         if self.retry_ms is not None and now_ms >= self.retry_ms:
             self.retry_ms = None
             for session in sessions.values():

@@ -19,7 +19,7 @@
 
 Each node shapes what it sends. So all nodes of a network need the same file: a link between one that has it and one
 that has not is slow in one direction only. Nodes that the file does not name get the default, and sessions with clients
-are not shaped: a client stands beside its node. Faults (``NodeLinks.trouble``) come on top while a node runs.
+are not shaped: a client is taken to be next to its node. Faults can be added while a node runs (``NodeLinks.trouble``).
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _LINK_KEYS: Final = ("latency_ms", "jitter_ms", "bandwidth_mbit", "loss", "conge
 
 @dataclass(frozen=True, slots=True)
 class Region:
-    """Nodes in one place. ``uplink_bytes_per_s`` None: the default."""
+    """Nodes in one location. An ``uplink_bytes_per_s`` of None means the default."""
 
     name: str
     nodes: tuple[str, ...]
@@ -87,7 +87,7 @@ class Topology:
 
     @classmethod
     def parse(cls, text: str, *, where: str = "") -> Topology:
-        """BadConfiguration names what is unknown or wrong, and what may have been meant."""
+        """Parse a manifest. Raises BadConfiguration for an unknown or invalid setting, with a suggestion."""
         values = toml_of(text, where, "the network manifest", error=BadConfiguration)
         try:
             return _topology(values)
@@ -114,7 +114,7 @@ class Topology:
         return self
 
     def region_of(self, node: str) -> str:
-        """The name of its region; empty if it stands in none."""
+        """Return the name of a node's region; empty if it has none."""
         region = self._regions_of.get(node)
         return "" if region is None else region.name
 
@@ -136,7 +136,7 @@ class Topology:
         return self.uplink_bytes_per_s if own is None else own
 
     def is_cut(self, one: str, other: str) -> bool:
-        """Whether these two have no session."""
+        """Return whether the manifest cuts the link between two nodes."""
         said = [override.cut for override in self._overrides(one, other) if override.cut is not None]
         return bool(said) and said[-1]
 
@@ -267,7 +267,7 @@ def _link_settings(table: Mapping[str, Any], place: str, *, is_link: bool) -> di
 
 
 def _rate(table: Mapping[str, Any], place: str) -> int | None:
-    """Bytes a second from megabits; None if nothing is said."""
+    """Return a table's bandwidth in bytes per second; None if it gives none."""
     if "bandwidth_mbit" not in table:
         return None
     return round(125_000 * _number(table, "bandwidth_mbit", place, _WIDEST_MBIT))
@@ -320,13 +320,13 @@ def _written(said: Mapping[str, Any]) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Faults on top of a manifest: more latency and loss towards some nodes, and another uplink."""
+    """Injected faults: extra latency and loss towards some nodes, and a different uplink rate."""
 
     delays_us: Mapping[str, int] = field(default_factory=dict)
     """By node name, the extra delay towards that node."""
     uplink_bytes_per_s: int | None = None
     losses: Mapping[str, float] = field(default_factory=dict)
-    """By node name, the extra share of packets lost towards that node, among those that the link does not lose."""
+    """By node name, the extra packet loss towards that node, applied after the link's own loss."""
 
 
 @dataclass(slots=True)
@@ -355,7 +355,7 @@ class NodeLinks:
         return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0), loss=loss)
 
     def link(self, target: str) -> Link | None:
-        """A fresh link for a new session; None where nothing is shaped."""
+        """Return a link for a new session; None if it needs no shaping."""
         shape = self.shape(target)
         if shape == UNSHAPED and not self._uplink.bytes_per_s:
             return None

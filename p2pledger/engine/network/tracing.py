@@ -1,8 +1,8 @@
 """The trace format, which records when each batch and block reached each stage, and its analysis.
 
-A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time: clocks are above this layer.
-The server writes a line for each, with the time at which it obeyed the mark, by a clock that all processes of one
-machine share (CLOCK_MONOTONIC, microseconds):
+A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time, since this layer reads no
+clock. The server writes a line for each, with the time at which it handled the mark, by a clock that all processes of
+one machine share (CLOCK_MONOTONIC, microseconds):
 
     p2pledger.trace/1 NAME KEY                          the first line: whose it is
     time_us,stage,what,id,size_bytes,block              and so on
@@ -19,7 +19,7 @@ machine share (CLOCK_MONOTONIC, microseconds):
 A stage may come several times (a batch from two peers, a vote again): the first one counts. A batch has no votes of its
 own; it is voted for, executed and final with the first block that names it.
 
-The lines of a dead node may end in the middle of one. A node that would write more than its bound says ``full``.
+The trace of a crashed node may end in mid-line. A trace that reaches its size limit ends with ``full``.
 """
 
 from __future__ import annotations
@@ -66,13 +66,13 @@ def header_line(name: str, key: bytes) -> str:
 
 
 def line_of(time_us: int, mark: Mark, stage: str = "") -> str:
-    """The line of a mark; ``stage`` in the place of its own."""
+    """Return the trace line of a mark. ``stage``, if given, replaces the mark's stage."""
     what = "block" if mark.is_block else "batch"
     return f"{time_us},{stage or mark.stage},{what},{mark.id.hex()},{mark.size_bytes},{mark.block.hex()}\n"
 
 
 def parse_trace(text: str, *, where: str = "") -> Trace:
-    """BadConfiguration if it is not the trace of a node of this version. A last line that is not whole is left out."""
+    """Parse a trace, ignoring an incomplete last line. Raises BadConfiguration for any other format or version."""
     head, _, rest = text.partition("\n")
     match head.split(" ", 2):
         case [schema, key, name] if schema == TRACE_SCHEMA:
@@ -105,17 +105,17 @@ def parse_trace(text: str, *, where: str = "") -> Trace:
 class Timelines:
     """The traces of several nodes of one machine, put together.
 
-    ``first(name, stage, id)``: when this node first came so far with this batch or block.
+    ``first(name, stage, id)``: when a node first reached that stage with a batch or block.
     """
 
     def __init__(self, traces: Iterable[Trace]) -> None:
         self.nodes: list[str] = []
         self.sizes: dict[bytes, int] = {}
-        """id -> bytes"""
+        """The size in bytes of each batch or block, by id."""
         self.batches_of: dict[bytes, tuple[bytes, ...]] = {}
         """Block -> the batches that it names, in trace order."""
         self.block_of: dict[bytes, bytes] = {}
-        """batch -> the first block that any node saw name it"""
+        """For each batch, the first block that any node saw naming it."""
         self.made_by: dict[bytes, str] = {}
         self._first: dict[tuple[str, str, bytes], int] = {}
         self._blocks: set[bytes] = set()
@@ -149,7 +149,7 @@ class Timelines:
     def first(self, name: str, stage: str, item: bytes) -> int | None:
         """Return when a node first reached a stage, in microseconds of the machine's clock; None if it never did.
 
-        What happens to a batch after it was checked, happens to the block that names it.
+        For a batch, the stages after ``checked`` are those of the block that names it.
         """
         if stage in (Stage.VOTED, Stage.EXECUTED, Stage.FINAL):
             item = self.block_of.get(item, item)

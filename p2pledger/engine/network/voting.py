@@ -1,13 +1,13 @@
 """Block exchange under Simplex: proposals and certificates go to everybody, and every height can be proved.
 
-* A block comes as its leader's proposal. One that a certificate names and that did not come is **fetched** from those
-  who have signed (``fetch.py``).
-* **How far the others are**: as far as more than f of the validators claim. Whoever speaks of an epoch says as well
-  that the one before is over.
-* A node that is behind asks one peer for a **piece of the chain** after the other (``sync.py``). A piece ends with a
-  block for which there is a finalisation, so it does not matter who sends it. It goes no further than into the next
-  epoch: a node at that height knows the validators of both, and no others. Nothing more is asked for while final blocks
-  wait for their batches or their execution.
+* A block comes as its leader's proposal. A missing block that a certificate names is **fetched** from its signers
+  (``fetch.py``).
+* **The network's height** is the height that more than f validators claim. A message of an epoch implies that its
+  sender has finished the previous one.
+* A node that is behind requests consecutive **pieces of the chain** from one peer (``sync.py``). A piece ends with a
+  block for which there is a finalisation, so it does not matter who sends it. It ends in the next epoch at the latest,
+  since the node knows no later validators. Nothing more is asked for while final blocks wait for their batches or their
+  execution.
 
 Everything here is signed, so a peer that sends anything invalid is disconnected at once.
 """
@@ -127,7 +127,7 @@ class VotingTalk(Talk):
     # --- pieces of the chain --------------------------------------------------------------------------------------
 
     def _serve_chain(self, session: PeerSession, from_height: int, limit: int) -> None:
-        """Final blocks from a height on, up to the last one of the piece that has a finalisation."""
+        """Send the final blocks from a height on, ending with one that has a finalisation."""
         node = self._node
         first = max(1, from_height)
         known = node.epochs.last_height(node.epochs.after(first - 1) + 1)
@@ -168,7 +168,7 @@ class VotingTalk(Talk):
         self._host.send(session, self._host.standing())
 
     def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
-        """Linked blocks, of which the last must be proved final, or be the base of a restart."""
+        """Handle a piece of the chain. Its last block must be proved final, or be the base of a restart."""
         blocks = [Block.decode(block) for block in datas]
         certificate = self._certificate(data) if data else None
         require_linked(blocks)

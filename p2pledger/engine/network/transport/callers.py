@@ -69,7 +69,7 @@ class Callers:
                 del self._by_group[group]
 
     async def begin_handshake(self, caller: Caller, held: ExitStack) -> None:
-        """Wait for a turn among the caller's own handshakes first, then among all. Closing ``held`` ends the turn."""
+        """Wait for a handshake slot of the caller's address, then for a global one. Closing ``held`` frees both."""
 
         def leave() -> None:
             caller.pending -= 1

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 _BACKLOG: Final = 0xFFFF
-"""The kernel lowers it to its own maximum."""
+"""The listen backlog. The kernel lowers it to its own maximum."""
 
 
 def is_wildcard(host: str) -> bool:
@@ -21,7 +21,7 @@ def is_wildcard(host: str) -> bool:
 
 
 def local_host(listen_host: str) -> str:
-    """Return the host at which a program reaches a port that its own machine has opened at ``listen_host``."""
+    """Return the host at which a local process reaches a port that was opened at ``listen_host``."""
     if not is_wildcard(listen_host):
         return listen_host
     # Earlier releases accept only IPv6 at "::", and many containers have no "::1".

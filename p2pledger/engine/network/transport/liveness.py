@@ -1,12 +1,12 @@
 """Detects a dead peer machine, without disconnecting a live peer that has only stopped reading.
 
-The kernel asks a silent connection whether somebody is there (keep-alive), but not while something it has sent is
-unanswered: then it repeats that for a quarter of an hour. Its limit for this, TCP_USER_TIMEOUT, also ends a connection
-whose other end answers and has no room: a node that was paused, or has much to do. How much may wait for such a one is
-for its queue to say (``session.py``), not for time.
+TCP keep-alive probes an idle connection, but not one with unacknowledged data, which the kernel retransmits for a
+quarter of an hour. TCP_USER_TIMEOUT would shorten that, but it also ends a connection to a live peer whose receive
+window is full, such as a paused or busy node. Such a peer is limited by its queue's size (``session.py``), not by time.
 
-So the kernel is asked when it last heard anything (TCP_INFO; Linux only). It repeats at growing intervals, and
-each is answered where somebody lives: whoever has let one and a half of the present interval pass is gone.
+So this module reads from TCP_INFO (Linux only) when the peer last responded. The kernel retransmits at growing
+intervals, and a live peer answers each time. A peer that is silent for one and a half times the current interval is
+dead.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final
 __all__ = ["LOOK_EVERY_S", "SILENCE_MS", "is_gone", "keep_alive", "silent_ms"]
 
 LOOK_EVERY_S: Final = 5.0
-"""Time between two looks at a session."""
+"""The interval between liveness checks of a session."""
 SILENCE_MS: Final = 25_000
 """Shortest silence after which a machine counts as gone."""
 _LONGEST_INTERVAL_MS: Final = 120_000

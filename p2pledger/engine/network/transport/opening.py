@@ -1,6 +1,7 @@
 """From an address to an open session: the connection, TLS, and the handshake (``handshake.py``) over it.
 
-Until the handshake is done the other end is nobody: frames are small, and time is short. Handshakes are not shaped.
+Until the handshake is done the other end is unauthenticated, so frame sizes and time are tightly limited. Handshakes
+are not shaped.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ __all__ = ["Address", "CannotConnect", "LogLine", "connect", "open_session"]
 Address = tuple[str, int]
 """Host and port."""
 LogLine = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
-"""level, event, fields: as in the effect ``Log``."""
+"""A logging function. It takes the level, event and fields of the effect ``Log``."""
 
 HANDSHAKE_TIMEOUT_S: Final = 5.0
 """Longest time from a connection to the end of its handshake."""
 CONNECT_TIMEOUT_S: Final = 5.0
-"""Longest time until somebody answers at an address."""
+"""The timeout for opening a TCP connection."""
 
 
 class CannotConnect(P2PLedgerError):
@@ -62,11 +63,11 @@ async def open_session(
     frame_limit_bytes: int = MESSAGE_LIMIT_BYTES,
     greets_second: bool | None = None,
 ) -> Session:
-    """TLS and the handshake over a fresh connection, within 5 s and frames of 4 KiB. The connection is closed on error.
+    """Run TLS and the handshake on a new connection, within 5 s and with frames of at most 4 KiB.
 
-    PeerFault: the other end was refused, and was told why. Refused: it refused us. CannotConnect: it went away.
-    Each of them is written to the log. With ``greets_second`` this end names itself only to an admitted one, which
-    must greet first.
+    Raises PeerFault if this end refused the other and told it why, Refused if the other end refused, and CannotConnect
+    if it disconnected. Each error is logged, and closes the connection. With ``greets_second`` this end reveals its
+    identity only after the other end has greeted it and been admitted.
     """
     context = certificate.server_context if is_server else certificate.client_context
     stream = TlsStream(raw, context, server_side=is_server)
@@ -164,7 +165,7 @@ def _system_reason(error: OSError) -> str:
 
 
 async def connect(address: Address) -> trio.SocketStream:
-    """A TCP connection. CannotConnect with the reason of the system."""
+    """Open a TCP connection. Raises CannotConnect with the operating system's reason."""
     host, port = address
     try:
         with trio.fail_after(CONNECT_TIMEOUT_S):

@@ -1,23 +1,22 @@
 """One session: a finished handshake, a queue of frames, one task that reads and one that writes. Nothing is locked.
 
-* The reader takes what the socket has, up to 64 KiB at a time, and hands over all frames of one read at once. While
-  its receiver does not take them it reads nothing more, so TCP slows the peer down. With ``run_polled`` the owner of a
-  ``Poller`` does this reading for all its sessions, and no task of the session wakes for a frame.
-* ``send`` never waits: it puts a frame into the queue. What has gathered there is joined into one write, since a
-  write costs about the same whatever its size. The queue holds at most 16 MiB. *Bulk* frames (batches) find it full a
-  quarter earlier, are dropped, and counted: whoever needs them asks again. The last quarter is for all others; if even
-  they do not fit, the peer has stopped reading, and the session ends.
-* Whoever speaks to many sessions may write for them (``write_at_once``); a session's own writer is woken only for what
-  is left then. A write that has begun is finished before another one begins, whichever of the two does it.
+* The reader takes what the socket has, up to 64 KiB at a time, and hands over all frames of one read at once. It reads
+  no more until the receiver takes them, so TCP slows the peer down. With ``run_polled`` the owner of a ``Poller`` does
+  this reading for all its sessions, and no task of the session wakes for a frame.
+* ``send`` never waits: it puts a frame into the queue. Queued frames are joined into one write, since a write costs
+  about the same whatever its size. The queue holds at most 16 MiB. *Bulk* frames (batches) may use three quarters of
+  it. Beyond that they are dropped and counted, and the peer requests them again. If other frames do not fit, the peer
+  has stopped reading, and the session ends.
+* The owner of many sessions may write for them (``write_at_once``). A session's own writer then wakes only for the
+  remainder. A write that has begun is finished before another one begins, whichever of the two does it.
 
-A session may be *shaped* (``shaping.py``): then its writer puts the frames on a modelled link, in turns of 64 KiB, and
-gives each piece to the socket when it would have arrived. That is the same task with other waits: a session that is not
-shaped has nothing of it but one look whether it is.
+A session may be *shaped* (``shaping.py``): then its writer puts the frames on a modelled link, in chunks of 64 KiB, and
+gives each piece to the socket when it would have arrived. An unshaped session pays only one check for this.
 
-Nothing here sends anything for its own sake. Dead machines are noticed with the kernel's help (``liveness.py``).
+A session sends no keep-alive frames. Dead machines are noticed with the kernel's help (``liveness.py``).
 
-A key may not encipher without end (RFC 8446, section 5.5), and OpenSSL changes it only when asked, which Python cannot
-do. So a session ends in good order before its key has carried too much, and whoever dialled calls again.
+A key may encrypt only a limited amount (RFC 8446, section 5.5), and Python cannot request a key update from OpenSSL. So
+a session closes cleanly before that limit, and the dialling node reconnects.
 """
 
 from __future__ import annotations
@@ -107,7 +106,7 @@ class Session:
         self._asleep = trio.lowlevel.ParkingLot()
         """Where the writer task waits while it is idle."""
         self._writes: tuple[int, int] | None = None
-        """Frames and bytes of the write that has begun and that the socket has not taken as a whole."""
+        """The frames and bytes of a write that the socket has accepted only in part."""
         self._sent: trio.Event | None = None
         """Set when the queue shrinks. It exists only while a task waits for that."""
         self._reading = trio.CancelScope()
@@ -115,7 +114,8 @@ class Session:
         self._watching = trio.CancelScope()
         self._link: Link | None = None
         self._under_way: deque[tuple[int, bytes | memoryview, int]] = deque()
-        """On the modelled link: (when it arrives, bytes, frames that end in them), in order."""
+        """The chunks in flight on the modelled link, in order: (arrival time, bytes, number of frames that they end).
+        """
         self._departed_us = 0
         """When the last bytes put on the link have departed, and the next may start."""
         self.has_work: Callable[[Session], None] = Session._wake
@@ -143,7 +143,7 @@ class Session:
         return len(self._queue) + (self._writes[0] if self._writes else 0)
 
     def send(self, payload: bytes, *, bulk: bool = False) -> bool:
-        """Queue one frame. False if it was dropped: bulk and no room, or the session is ending."""
+        """Queue one frame. Return False if it was dropped, because the queue is full or the session is ending."""
         size_bytes = HEADER_BYTES + len(payload)
         if self.ending is not None:
             return False
@@ -163,7 +163,7 @@ class Session:
         return True
 
     def limit_unsent(self, size_bytes: int) -> None:
-        """Let the kernel hold only this much that it has not sent, so that the queue shows a slow peer's progress."""
+        """Limit the kernel's buffer of unsent bytes, so that the queue reflects a slow peer's progress."""
         with suppress(OSError):  # The connection has ended already.
             self._stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
 
@@ -174,9 +174,9 @@ class Session:
         self._wake()
 
     def end(self, code: str, sentence: str) -> None:
-        """End the session: nothing is read any more, what is queued is still sent if that takes no longer than 1 s.
+        """End the session: stop reading, and send the queued frames for at most 1 s more.
 
-        The first reason counts.
+        If it is called several times, the first reason is kept.
         """
         if self.ending is None:
             self.ending = Ending(code, sentence)
@@ -340,7 +340,7 @@ class Session:
                 await self._asleep.park()
 
     def _write_queued(self) -> bool:
-        """As ``_begin_write``."""
+        """Start a write with frames from the queue. Return the result of ``_begin_write``."""
         queue = self._queue
         frames: list[bytes | memoryview] = []
         size_bytes = 0
@@ -353,7 +353,7 @@ class Session:
     async def _write_as_it_arrives(self) -> None:
         """Write frames at their modelled arrival times, until the session ends, or is unshaped and has none in flight.
 
-        Two things fall due: the front of what is under way arrives, or the link is free and it is the queue's turn.
+        It wakes when the first chunk in flight arrives, or when the link is free for the next queued one.
         """
         queue, under_way = self._queue, self._under_way
         was_waiting = False
@@ -387,7 +387,10 @@ class Session:
                     await self._asleep.park()
 
     def _take_turn(self) -> tuple[bytes | memoryview, int]:
-        """Return up to one turn's bytes from the queue, splitting a large frame, and how many frames they end."""
+        """Take up to ``TURN_BYTES`` from the queue, splitting a large frame.
+
+        Return the bytes and how many frames they end.
+        """
         queue = self._queue
         part = queue.popleft()
         if len(part) > TURN_BYTES:
@@ -401,9 +404,9 @@ class Session:
         return b"".join(parts), len(parts)
 
     def _begin_write(self, parts: list[bytes | memoryview], frames: int, size_bytes: int) -> bool:
-        """Hand bytes to the kernel. False if it has not taken all: then nothing is written before ``_finish_write``.
+        """Pass bytes to the kernel. Return False if it took only some; ``_finish_write`` must then come next.
 
-        Till it has, all of them count as queued: a peer that reads nothing keeps its share full.
+        Until then all the bytes count as queued, so the queue of a peer that does not read stays full.
         """
         assert self._writes is None, "one write at a time"
         self._writes = frames, size_bytes

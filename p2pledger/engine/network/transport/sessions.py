@@ -1,20 +1,18 @@
-"""All sessions of one node: it listens, dials the peers it was told of, and tells one receiver what happens.
+"""All sessions of one node: it listens, dials its peers, and passes the events of ``events.py`` to one receiver.
 
-What happens are the events of ``effects.py``. Of two nodes the one with the smaller key dials, so that no two calls
-cross; if there is no session after a second, for perhaps it does not know where to call, the other one dials as well.
-Where a session with a key is open, another one is refused (``duplicate_session``). A call that fails is tried again
-after 0.1 s, doubling up to 3 s, and at once when a new address is told. ``dial`` calls an address once, whoever listens
-there: that is for addresses that were found (``discovery.py``), of which no key is known. At most 1,024 sessions
-are open; the last 64 places are for those that this node dials, so that callers in masses do not keep it from that.
-One address gets only a share of the sessions and of the handshakes (``callers.py``).
+Of two nodes, the one with the smaller key dials, so that their dials do not cross. The other dials too if there is no
+session after a second, since the first may lack its address. A second session with the same key is refused
+(``duplicate_session``). A failed dial is retried after 0.1 s, doubling up to 3 s, and at once if the address changes.
+``dial`` tries once, and accepts any key: it is for addresses from ``discovery.py``. At most 1,024 sessions are open.
+The last 64 are reserved for outbound ones, so that a flood of callers cannot isolate the node. One address gets only a
+share of the sessions and handshakes (``callers.py``).
 
-What is sent to many is written by one task: the first frame that comes into an empty queue wakes it, it runs when the
-task that sends has come to its end, and then writes for each such session, without waiting, what the socket takes, up
-to one write. A session's own writer is woken only for what is left then: to wait for a socket that is full, for the
-rest of a long queue, for a link. So a turn that speaks to every peer costs one change of tasks, not one for each.
+One task writes for all sessions, so a broadcast costs one task switch rather than one per peer. The first frame in an
+empty queue wakes it. It runs after the sending task yields, and does one non-blocking write for each session with new
+frames. A session's own writer wakes only for the remainder: a full socket, a long queue or a modelled link.
 
-A node saves that task and the readers too (``poll_with``): its driver reads all sockets through one ``Poller``, and
-calls ``flush`` for each session that it has sent to.
+With ``poll_with`` a node needs neither that task nor the readers. Its driver reads all sockets through one ``Poller``,
+and calls ``flush`` for each session that it has sent to.
 """
 
 from __future__ import annotations
@@ -55,7 +53,7 @@ LinkOf = Callable[[Identity], Link | None]
 _COURTESY_S: Final = 1.0
 """How long the node with the greater key waits for the other node to dial."""
 _FIRST_RETRY_S: Final = 0.1
-"""Pause after the first call that failed; each one is twice as long as the one before."""
+"""The pause after the first failed dial. It doubles with each further failure."""
 _LAST_RETRY_S: Final = 3.0
 """Longest pause between two calls."""
 _SHUNNED: Final = ("shunned", "this node is configured to block that peer")
@@ -63,7 +61,7 @@ _SHUNNED: Final = ("shunned", "this node is configured to block that peer")
 MAX_HANDSHAKES: Final = 64
 """Most handshakes with callers at the same time; the others wait."""
 _TURN_WITHIN_S: Final = 10.0
-"""Longest wait of a caller for its handshake to begin. A node or client has given up by then."""
+"""The longest wait for a handshake slot. By then a calling node or client has given up."""
 MAX_SESSIONS: Final = 1_024
 """Most open sessions."""
 _KEPT_FOR_DIALLED: Final = 64
@@ -98,7 +96,7 @@ class Sessions:
         max_sessions: int = MAX_SESSIONS,
         max_sessions_per_address: int = MAX_SESSIONS_PER_ADDRESS,
     ) -> None:
-        """``clock_us``: hand out ``TimedReceived``, with the times of a frame's first and last bytes by this clock."""
+        """With ``clock_us``, deliver ``TimedReceived`` events, with the times of a frame's first and last bytes."""
         self._local = local
         self._certificate = certificate
         self._admit = admit
@@ -146,7 +144,10 @@ class Sessions:
         self._polled = poller, take
 
     async def listen(self, host: str, port: int) -> int:
-        """Bind and say the port; 0 takes a free one. InvalidInput ``cannot_listen``. Nobody is answered before run."""
+        """Bind, and return the port; 0 picks a free one.
+
+        Raises InvalidInput ``cannot_listen``. Accepting starts with ``run``.
+        """
         try:
             listeners = await open_listeners(host, port)
         except OSError as error:
@@ -206,7 +207,7 @@ class Sessions:
         return self._sessions.get(number)
 
     def send(self, number: int, payload: bytes, *, bulk: bool = False) -> bool:
-        """Queue a frame; see Session.send. False also for a session that is no more."""
+        """Queue a frame like ``Session.send``. Also return False if the session has ended."""
         session = self._sessions.get(number)
         if session is None:
             return False
@@ -225,7 +226,7 @@ class Sessions:
             session.write_at_once()
 
     def end(self, number: int, code: str, sentence: str) -> None:
-        """End a session; nothing happens if it is no more."""
+        """End a session, unless it has ended already."""
         session = self._sessions.get(number)
         if session is not None:
             session.end(code, sentence)
@@ -247,7 +248,7 @@ class Sessions:
                 listener.socket.close()
 
     async def stop(self) -> None:
-        """Send what is queued, as far as that takes no longer than a second, hang up, and let ``run`` return."""
+        """Send the queued frames for at most a second, close all sessions, and let ``run`` return."""
         self._is_stopping = True
         for session in self._sessions.values():
             session.end("stopped", "this node stops")
@@ -335,7 +336,7 @@ class Sessions:
             retry_s = _FIRST_RETRY_S if changed.is_set() else min(2 * retry_s, _LAST_RETRY_S)
 
     def dial(self, host: str, port: int) -> None:
-        """Call whoever listens there, once. ``deliver`` gets SessionOpened, with ``called``, or DialFailed."""
+        """Dial an address once, accepting any key. ``deliver`` gets SessionOpened, with ``called``, or DialFailed."""
         if self._nursery is not None and not self._is_stopping:
             self._nursery.start_soon(self._dial_once, (host, port))
 

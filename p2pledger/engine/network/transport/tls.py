@@ -1,31 +1,30 @@
 """A thin TLS layer over a non-blocking socket.
 
-OpenSSL works on two buffers in memory, one for ciphertext that came and one for ciphertext that is to go; this file
-carries bytes between the buffers and a socket that does not block. So reading costs one system call however many
-records come with it, writing one for each 128 KiB, and Trio is asked for one thing only: to wait until the socket
-can be read, or, where it took less than was given, until it can be written. ``trio.SSLStream`` does the same behind
-locks, conflict detectors and retries that suit any stream and any use of it; each read and each write pays for them.
-(docs/internals/decisions.md has the figures, and why OpenSSL does not own the socket.)
+OpenSSL works on two buffers in memory, for incoming and for outgoing ciphertext; this file carries bytes between the
+buffers and a socket that does not block. So reading costs one system call however many records come with it, writing
+one for each 128 KiB, and Trio is asked for one thing only: to wait until the socket can be read, or, where it took less
+than was given, until it can be written. ``trio.SSLStream`` does the same behind locks, conflict detectors and retries
+that suit any stream and any use of it; each read and each write pays for them. (docs/internals/decisions.md has the
+figures, and why OpenSSL does not own the socket.)
 
 One task may read and another one write at the same time, and nothing is locked:
 
 * OpenSSL forbids two *threads* in one connection. All tasks of a Trio run share one thread, and no call into OpenSSL
   waits, since its buffers are in memory: each is over before another task runs.
-* What a call leaves in the buffer to go is taken out in the same breath, by whoever made it, and kept in order in
-  ``_rest`` until the socket has taken it. That holds for reading too, which has something to send at times: the answer
-  to a key update, an alert. Reading never waits for that to go; a peer that asks without end and takes no answer
-  loses the connection at 64 KiB of them.
+* Each call's output is taken from the outgoing buffer at once, and kept in order in ``_rest`` until the socket has
+  taken it. A read can produce output too, such as an alert or the reply to a key update. It never waits for that to be
+  sent. A peer that leaves 64 KiB of such replies unread is disconnected.
 
 **Cancelling loses nothing.** Bytes taken from the socket are deciphered and returned without a wait in between; bytes
 given to ``write`` stay in ``_plain`` and ``_rest`` when the wait for the socket is cancelled, and leave before anything
 else does.
 
-**Nobody is starved.** ``receive_some`` waits for the socket before every read, also where it could be read at once, so
-whoever sends without end gets one read of 64 KiB in each round of Trio's loop, as everybody else. ``write`` and
-``receive_now`` never wait: a task that calls them in a loop has to let others run.
+**Nobody is starved.** ``receive_some`` waits for the socket before every read, even if data is ready, so a flooding
+peer gets one read of 64 KiB per round of Trio's loop, like any other. ``write`` and ``receive_now`` never wait: a task
+that calls them in a loop has to let others run.
 
-**The end.** Whoever hangs up says so (TLS ``close_notify``) after everything else. Where the other end did not, that is
-no error: frames carry their length, so it hides nothing.
+**Closing.** The closing side sends TLS ``close_notify`` last. A missing one is not an error: frames carry their length,
+so truncation is detected anyway.
 """
 
 from __future__ import annotations
@@ -40,12 +39,12 @@ import trio
 __all__ = ["GONE", "TlsStream"]
 
 GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
-"""What the methods raise when the connection broke (the cause says how), or was closed here."""
+"""The errors raised when the connection has broken (see their cause), or was closed locally."""
 _READ_BYTES: Final = 65_536
 _WRITE_BYTES: Final = 131_072
 """The bytes encrypted and sent at once. More would overflow the processor's caches, or wait as ciphertext."""
 _RECORD_BYTES: Final = 16_384
-"""Most that one record carries (RFC 8446, section 5.1): OpenSSL hands out one record at a time."""
+"""The maximum plaintext of a TLS record (RFC 8446, section 5.1). OpenSSL returns one record at a time."""
 KEY_LIMIT_BYTES: Final = 2**38
 """The most bytes that one key may encrypt: a little less than 2**24.5 full records, the bound of RFC 8446, section 5.5,
 for AES-GCM. The limit counts 16-byte blocks, so a smaller record counts as its bytes plus two blocks."""
@@ -71,7 +70,7 @@ class TlsStream:
     )
 
     def __init__(self, raw: trio.SocketStream, context: ssl.SSLContext, *, server_side: bool) -> None:
-        """Takes the connection over: ``raw`` is empty afterwards."""
+        """Take ownership of the connection. ``raw`` is unusable afterwards."""
         kind = raw.socket.family, raw.socket.type, raw.socket.proto
         self._socket = socket.socket(*kind, fileno=raw.socket.detach())
         self._socket.setblocking(False)
@@ -79,7 +78,7 @@ class TlsStream:
         self._outgoing = ssl.MemoryBIO()
         self._object = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
         self._plain: memoryview | None = None
-        """What was given to ``write`` and is not enciphered yet."""
+        """The plaintext from ``write`` that is not encrypted yet."""
         self._rest: memoryview | None = None
         """Ciphertext that the socket has not taken yet. It is sent first, then the output buffer, then ``_plain``."""
         self._fault: ssl.SSLError | None = None
@@ -97,7 +96,7 @@ class TlsStream:
 
     @property
     def peer_certificate(self) -> bytes | None:
-        """DER; None if the other end has shown none."""
+        """The other end's certificate in DER; None if it presented none."""
         return self._object.getpeercert(binary_form=True)
 
     @property
@@ -148,7 +147,7 @@ class TlsStream:
             await self.flush()
 
     def _push(self) -> bool:
-        """Encipher and give the socket what it takes; False if something is left."""
+        """Encrypt and send as much as the socket accepts. Return False if data remains."""
         plain, rest = self._plain, self._rest
         try:
             while True:
@@ -175,7 +174,7 @@ class TlsStream:
     # --- reading ----------------------------------------------------------------------------------------------------
 
     async def receive_some(self) -> bytes:
-        """What one read of the socket gives, deciphered; empty when the other end has hung up."""
+        """Read the socket once, and return the plaintext; empty if the other end has closed."""
         while True:
             if self.has_ended():
                 return b""
@@ -256,10 +255,11 @@ class TlsStream:
     # --- the end ----------------------------------------------------------------------------------------------------
 
     async def close_politely(self, timeout_s: float) -> None:
-        """Hang up so that what was sent still arrives.
+        """Close the connection without losing sent data.
 
-        A socket that is closed while unread bytes wait in it resets the connection, and a reset destroys what the other
-        end has not read yet: the reason of a refusal, say. So: say that nothing more comes, and wait for the same.
+        Closing a socket with unread bytes resets the connection. The reset destroys data that the other end has not
+        read yet, such as the reason for a refusal. So shut down the sending side, and wait for the other end to do the
+        same.
         """
         try:
             with trio.move_on_after(timeout_s):
