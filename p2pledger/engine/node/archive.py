@@ -15,13 +15,13 @@ _K = TypeVar("_K")
 
 
 class Damaged(NodeStopped):
-    """A record is stored and cannot be read. It fails the request that needs it, and stops only a node that starts."""
+    """A stored record cannot be read. This fails the request that needs it, and stops a node only during its start."""
 
     code = "damaged_store"
 
 
 def if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
-    """Read a record for a purpose that can do without it."""
+    """Read a record, and return None if it is damaged."""
     try:
         return read(key)
     except Damaged:
@@ -40,23 +40,23 @@ class Archive(Protocol):
     """Reads of durable records. Absence is None. ``batch``, ``final_block`` and ``receipts`` may raise ``Damaged``."""
 
     def batch(self, digest: bytes) -> bytes | None:
-        """A signed batch."""
+        """Return a signed batch."""
         ...
 
     def block(self, block_id: bytes) -> bytes | None:
-        """A block, final or not."""
+        """Return a block, final or not."""
         ...
 
     def final_block(self, height: int) -> bytes | None:
-        """The final block of a height."""
+        """Return the final block at a height."""
         ...
 
     def finalisation(self, height: int) -> bytes | None:
-        """The finalisation certificate of the final block of exactly this height, if it has one of its own."""
+        """Return the finalisation certificate of the block at this height, if that block has its own."""
         ...
 
     def receipts(self, height: int) -> bytes | None:
-        """The outcome of a final block, 4 bytes a transaction."""
+        """Return the receipt codes of a final block, 4 bytes per transaction."""
         ...
 
 
@@ -83,10 +83,10 @@ class EmptyArchive:
 class Recovery:
     """The records that a node recovers from its disk at a restart. All bytes are canonical encodings.
 
-    ``votes`` are the node's own; ``certificates`` those not superseded, with the newest finalisation; ``blocks`` those
-    that are not final, parents first; ``batches`` the signed ones that no final block orders. ``may_vote`` is False
-    where the vote log was lost: such a node only follows. ``state`` is a snapshot of ``state_height``; without one
-    the final blocks are executed again from the genesis.
+    ``votes`` are the node's own; ``certificates`` are not superseded, and include the newest finalisation; ``blocks``
+    are not final, parents first; ``batches`` are signed, and in no final block. ``may_vote`` is False if the vote log
+    was lost, and the node then only observes. ``state`` is a snapshot of ``state_height``; without one the final blocks
+    are executed again from the genesis.
     """
 
     votes: tuple[bytes, ...] = ()

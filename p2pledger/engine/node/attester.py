@@ -4,8 +4,8 @@ A block's latency runs on this node's own clock, from when it first saw the bloc
 simplex until it is final, too. The wait of transactions for a block is left out: it grows when capacity is too small,
 and would make it smaller still. The median is attested, which a minority of slow leaders cannot drive up.
 
-Only a block with somebody's business is measured, and only such a block sets off an attestation. So attestations never
-keep a network awake.
+Only a block with transactions other than attestations is measured, or triggers an attestation. So attestations never
+keep an idle network producing blocks.
 """
 
 from __future__ import annotations

@@ -4,7 +4,8 @@
     otherwise, simplex      a validator of the epoch that the batch names
     otherwise               whoever is in the genesis: validators, stakes, members
 
-A leaver's batch of an old epoch stays valid for ever, since a final block may name it; but nobody keeps one unasked.
+A former validator's batch of an old epoch stays valid, since a final block may name it. A node keeps one only if it
+requested it.
 """
 
 from __future__ import annotations
@@ -30,9 +31,9 @@ class Makers:
         self._known = frozenset(members | stakes | {seat.key for seat in genesis.validators})
 
     def judge(self, version: core.Version, present: Validators) -> Callable[[bytes, int], bool]:
-        """Whether a key may make batches in an epoch, as this state knows; ``present`` are the validators of one epoch.
+        """Return a thread-safe function that says whether a key may make batches in an epoch, according to this state.
 
-        The answer may be asked for in any thread.
+        ``present`` is a known validator set, used for its own epoch.
         """
 
         def may_make(key: bytes, epoch: int) -> bool:
@@ -48,5 +49,8 @@ class Makers:
         return now - 1 <= epoch <= now + 1
 
     def is_stranger(self, key: bytes) -> bool:
-        """Whether the genesis does not name this key: in a public network there may be any number of them."""
+        """Return whether the network is public and its genesis does not name this key.
+
+        Such keys are unlimited in number.
+        """
         return self._is_public and key not in self._known

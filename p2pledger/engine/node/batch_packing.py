@@ -1,7 +1,7 @@
 """Sizes batches so that they pack well into blocks with a work limit.
 
-A block takes whole batches. If none is above a fifth of its limits, a block that has no room for the next one is four
-fifths full, which is what elastic capacity asks of a full block. This is a maker's own choice, and no rule of validity.
+A block takes whole batches. If no batch exceeds a fifth of the block's limits, a block without room for another is at
+least four fifths full, which elastic capacity counts as full. This is local policy, not a validity rule.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """The pool of held batches: checked and waiting for a final block, or recently final.
 
 A batch is validated against its bytes and the network's constants alone (``check_batches``), so all nodes reach the
-same verdict. Each maker has a *lane* with a bounded number of bytes that are not yet final; what exceeds it is not
-kept, unless a certified block names it. In a public network, where anybody may be a maker, strangers share four lanes.
-Final batches stay in memory for some heights, for peers that are a little behind; older ones are read from the archive.
+same verdict. Each maker has a *lane* with a bounded number of bytes that are not yet final; further batches are
+dropped, unless a certified block names them. In a public network, where anybody may be a maker, the makers outside the
+genesis share four lanes. Final batches stay in memory for some heights, for peers that are a little behind; older ones
+are read from the archive.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _TAIL_BYTES: Final = 66
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """Transactions ``start .. end`` of an own batch came from this client's session."""
+    """The range ``start .. end`` of one of this node's batches, and the client that submitted those transactions."""
 
     client: int
     start: int
@@ -65,11 +66,11 @@ class HeldBatch:
 
     @property
     def work(self) -> int:
-        """Its work under the newest rules version."""
+        """The batch's work under the newest rules version."""
         return self.work_in(NEWEST_RULES)
 
     def work_in(self, rules_version: int) -> int:
-        """Return its work in a block of this rules version. The last answer is cached."""
+        """Return the batch's work under a rules version. The last result is cached."""
         if self._work[0] != rules_version:
             self._work = rules_version, sum(self.columns.work(costs_in(rules_version)))
         return self._work[1]
@@ -94,8 +95,8 @@ class BadBatch:
 def likely_digest(data: bytes) -> bytes | None:
     """The digest of a signed batch whose envelope is well-formed; None if it is certainly malformed.
 
-    It recognises a batch that is held already; only a scan says whether it is a batch at all. It hashes all of
-    ``data``, so callers pass the result on.
+    This is enough to recognise a batch that is already held, but does not validate it. It hashes all of ``data``, so
+    callers pass the result on.
     """
     if len(data) <= _TAIL_BYTES or data[:1] != b"\x92" or data[-_TAIL_BYTES:-64] != _SIGNATURE_HEAD:
         return None
@@ -143,8 +144,8 @@ def check_batches(
 ) -> list[core.Columns | BadBatch]:
     """Check the encoding, limits, network, maker and every signature of several batches, without side effects.
 
-    All signatures are checked at once, since many cost less than few. ``may_make`` says whether a key may make batches
-    in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.
+    All signatures are checked at once, since that is cheaper per signature. ``may_make`` says whether a key may make
+    batches in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.
     """
     return verify_batches(scan_batches(datas, network_id, parameters, may_make, digests))
 
@@ -170,7 +171,7 @@ def verify_batches(results: Sequence[core.Columns | BadBatch]) -> list[core.Colu
 def check_batch(
     data: bytes, network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
 ) -> core.Columns | BadBatch:
-    """As ``check_batches``, for one."""
+    """Like ``check_batches``, for one batch."""
     return check_batches((data,), network_id, parameters, may_make)[0]
 
 
@@ -213,16 +214,19 @@ class BatchPool:
     _lanes: dict[bytes, int] = field(default_factory=dict)
     _recent_by_height: deque[tuple[int, tuple[bytes, ...]]] = field(default_factory=deque)
     later: set[bytes] = field(default_factory=set)
-    """Open batches with an operation that the first rules version does not know."""
+    """The open batches with an operation that rules version 1 lacks."""
     doubtful: set[bytes] = field(default_factory=set)
-    """Open batches that were ordered before, or may have been before this node's snapshot. It proposes none."""
+    """The open batches that were ordered before, or may have been before this node's snapshot.
+
+    The node does not propose them.
+    """
 
     def lane_bytes(self, maker: bytes) -> int:
         """Bytes of this maker's batches that are held and not final."""
         return self._lanes.get(maker, 0)
 
     def has_room(self, maker: bytes, size_bytes: int, *, beyond_bytes: int = 0) -> bool:
-        """Whether a maker's lane has room for a batch; ``beyond_bytes`` more than usual where it is needed."""
+        """Return whether a maker's lane has room for a batch. ``beyond_bytes`` raises the lane's limit."""
         most = self.parameters.lane_bytes + beyond_bytes
         if self._lanes.get(maker, 0) + size_bytes > most:
             return False
@@ -259,7 +263,7 @@ class BatchPool:
         return batches
 
     def stale(self, height: int, now_ms: int) -> Iterator[bytes]:
-        """Batches that nobody ordered for so long that they may be dropped. Oldest first."""
+        """Yield the batches that have been unordered for long enough to be dropped, oldest first."""
         for digest, batch in self.open.items():
             if (
                 batch.received_height + self.parameters.drop_after_heights > height

@@ -1,9 +1,9 @@
-"""The blocks above the last final one, as a tree; below it there is only one chain, and that is in the archive.
+"""The tree of blocks above the last final one. The final chain below it is in the archive.
 
-An entry is *known* (its bytes are here), then perhaps *accepted* (a notarisation or finalisation names it, or in the
-chain family its producer, proof and content were found right), then *executed* (its outcome is here), and at last
-*final*. The root of the tree is the newest block that is final and executed. Branches that lose are dropped with the
-versions of the state that hang on them.
+An entry is first *known*: its bytes have arrived. It is *accepted* once a notarisation or finalisation names it, or, in
+the chain family, once its producer, proof and content are validated. It then becomes *executed*, and at last *final*.
+The root of the tree is the newest block that is final and executed. Losing branches are dropped with their state
+versions.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Entry:
     """The height of the newest block on its chain that ran scheduled tasks; -1 if none above the start did."""
     seen_ms: int = 0
     executed_ms: int = 0
-    """When this node first saw the block, and when it finished executing it."""
+    """When this node first saw the block (``seen_ms``), and when it finished executing it (``executed_ms``)."""
     id: bytes = field(init=False)
     """The block's identifier, cached because tree walks read it at every step."""
     digests: frozenset[bytes] = field(init=False)
@@ -52,7 +52,10 @@ class Entry:
 
 
 class Chain:
-    """A tree of entries by id. ``root`` is final and executed; everything else hangs above it or waits for a parent."""
+    """A tree of entries by id.
+
+    ``root`` is final and executed. Every other entry descends from it or waits for its parent.
+    """
 
     def __init__(self, root: Block, outcome: Outcome) -> None:
         self.root = Entry(root, accepted=True, final=True, outcome=outcome)
@@ -69,7 +72,10 @@ class Chain:
         return self._entries.get(block_id)
 
     def add(self, block: Block) -> Entry | None:
-        """The entry of a block; None if it is at or below the root, where nothing can be added any more."""
+        """Add a block if it is new, and return its entry.
+
+        Return None for an unknown block at or below the root's height.
+        """
         entry = self._entries.get(block.id)
         if entry is None and block.height > self.root.block.height:
             if len(self._entries) >= _MAX_KNOWN:
@@ -127,7 +133,7 @@ class Chain:
         return any(entry.accepted and digest in entry.digests for entry in self._above_root())
 
     def executed_again(self, digests: frozenset[bytes]) -> set[bytes]:
-        """Return those of these batches that a block above the root has executed, or is executing."""
+        """Return the given digests that a block above the root has executed, or is executing."""
         begun = (entry for entry in self._above_root() if entry.executing or entry.outcome is not None)
         return {digest for entry in begun for digest in digests & entry.digests}
 
@@ -135,7 +141,7 @@ class Chain:
         return (entry for entry in self._entries.values() if entry is not self.root)
 
     def executed(self, entry: Entry, outcome: Outcome) -> None:
-        """This entry, whose parent is executed, has been executed."""
+        """Record the outcome of an entry whose parent is executed."""
         parent = self.parent(entry)
         entry.executing = False
         entry.outcome = outcome

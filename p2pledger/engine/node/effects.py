@@ -48,13 +48,13 @@ class Persist(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Compute(Effect):
-    """Heavy, pure work: ``run()`` may happen in a thread; its value comes back as ``Computed(job, value)``.
+    """A heavy, pure computation. ``run()`` may run in a thread, and its value comes back as ``Computed(job, value)``.
 
-    ``cost_us`` is a rough estimate: the shell runs small jobs at once and large ones in a worker, the simulator
-    charges it to its clock. An exception out of ``run`` is a bug and stops the node.
+    ``cost_us`` is a rough estimate. The shell runs small jobs at once and large ones in a worker, and the simulator
+    advances its clock by it. An exception from ``run`` is a bug, and stops the node.
 
-    A search for a proof of work says in ``hashes`` how many a result took; the simulator charges them to a miner's
-    modelled rate instead.
+    For a proof-of-work search, ``hashes`` returns the number of hashes behind a result. The simulator then charges
+    those at the miner's modelled rate instead.
     """
 
     job: int
@@ -112,7 +112,10 @@ class Halt(Effect):
 
 @dataclass(frozen=True, slots=True)
 class StreamBatch(Effect):
-    """A batch for all validators. It may be dropped: whoever needs it asks. ``is_new``: this node has just made it."""
+    """Send a batch to all validators.
+
+    It may be dropped, and is then fetched. ``is_new``: this node has just made it.
+    """
 
     digest: bytes
     data: bytes
@@ -139,7 +142,7 @@ class Admitted(Effect):
 
 @dataclass(frozen=True, slots=True)
 class TellFinal(Effect):
-    """Final outcomes for a client: ids (n x 32 bytes), codes (n x 4 bytes), and by index the rules that were named."""
+    """Final outcomes for a client: ids (n x 32 bytes), codes (n x 4 bytes), and the names of refusing rules by index."""
 
     client: int
     height: int

@@ -20,7 +20,7 @@ __all__ = ["Standings", "standing_of"]
 
 
 class Standings:
-    """The answers to an engine's ``ask``, worked out once for each block."""
+    """Computes and caches the eligible producers after each block, for an engine's ``ask``."""
 
     def __init__(self, genesis: Genesis, chain: Chain) -> None:
         self._genesis = genesis
@@ -29,7 +29,7 @@ class Standings:
         self._stakes = StakeFinder()
 
     def ask(self, block_id: bytes) -> Standing | None:
-        """The standing after a block; None where it is not executed, or below the final one."""
+        """Return the eligible producers after a block; None if it is not executed, or is below the final one."""
         entry = self._chain.get(block_id)
         if entry is None or entry.outcome is None:
             return None
@@ -47,7 +47,7 @@ class Standings:
 def standing_of(genesis: Genesis, version: core.Version, slot: int, stakes: StakeFinder | None = None) -> Standing:
     """Return who may build on the block of this slot, given ``version``, the state after that block.
 
-    ``stakes`` remembers from one state to the next where a producer's rows are. (Proof of stake.)
+    Under proof of stake, ``stakes`` caches the locations of a producer's rows between states.
     """
     match genesis.engine:
         case "pow":

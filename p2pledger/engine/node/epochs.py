@@ -1,4 +1,4 @@
-"""Which validators serve when (simplex). In the chain family there is one epoch, and it never ends.
+"""The epochs of Simplex, and the validators of each. In the chain family there is one epoch, and it never ends.
 
 Epoch e holds the heights e L + 1 .. (e + 1) L, with L = ``epoch_blocks``; the genesis belongs to epoch 0. Table
 VALIDATORS has a row for each epoch in which the set changes, and the set of an epoch is that of the newest row up to
@@ -30,7 +30,7 @@ class Epochs:
         return self.genesis.engine != "simplex"
 
     def after(self, height: int) -> int:
-        """The epoch of the block above this height."""
+        """Return the epoch of the next block after this height."""
         return 0 if self.is_endless else height // self.genesis.parameters.epoch_blocks
 
     def last_height(self, epoch: int) -> int | None:

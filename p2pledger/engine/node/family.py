@@ -1,8 +1,8 @@
 """The interface between a node and its consensus family.
 
-Either votes make blocks final (``voting.py``), or the heaviest chain is followed until enough stands above a block
+Either votes make blocks final (``voting.py``), or the heaviest chain is followed until a block is deep enough
 (``heaviest.py``). Everything else of a node is the same for both: it holds batches, builds, validates and executes
-blocks, and notifies its clients. Where the two differ the node asks the one that it has:
+blocks, and notifies its clients. The node delegates these differences to its family:
 
     ============================  ========================================  ==========================================
     question                      votes                                     the heaviest chain
@@ -95,7 +95,7 @@ class Family(Protocol):
 
     engine: consensus.Engine
     tip: Entry
-    """The block on which the next one will stand."""
+    """The parent of the next block."""
     may_produce: bool
     """Whether this node makes blocks when its engine asks for one."""
     validators: Validators
@@ -108,7 +108,7 @@ class Family(Protocol):
 
     @property
     def head_weight(self) -> int:
-        """The fork-choice weight of the chain that is followed; 0 where nothing is weighed."""
+        """The fork-choice weight of the followed chain; 0 if the engine has no fork choice."""
         ...
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
@@ -132,7 +132,7 @@ class Family(Protocol):
 
     @property
     def batch_slot(self) -> int:
-        """A number that changes when the node may send another batch, although its last one is not ordered yet."""
+        """A number that changes when the node may send another batch, even if its last one is not ordered yet."""
         ...
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
@@ -145,9 +145,9 @@ class Family(Protocol):
         ...
 
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
-        """When to build on this block, for which the engine has asked at ``asked_ms``.
+        """Return when to build a block on ``parent``, which the engine requested at ``asked_ms``.
 
-        ``is_empty``: the new block would only carry the roots of its parent.
+        ``is_empty`` means that the new block would only carry its parent's roots.
         """
         ...
 
@@ -220,7 +220,7 @@ class Family(Protocol):
         ...
 
     def finalised(self, entry: Entry) -> None:
-        """This block is the new root of the chain."""
+        """Handle a block that has become the root of the chain."""
         ...
 
     def obey(self, effect: consensus.Effect) -> None:

@@ -14,15 +14,15 @@ __all__ = ["Backlog", "BlockRoom"]
 _WAIT_MS: Final = 1_000
 """The target time from admission to finality."""
 _YOUNG_MS: Final = 500
-"""The node is not behind while its oldest transaction has waited at most this long, whatever the burst."""
+"""The wait of the oldest transaction up to which the node never counts as behind, however large the burst."""
 _SLOT_MS: Final = 2_000
 """The length of one window for measuring throughput."""
 _SLOTS: Final = 5
 """The number of windows kept. The best one counts."""
 _LEAST_BYTES: Final = 1_048_576
-"""Bytes of transactions that are always kept, also while nothing gets final."""
+"""The bytes of transactions that are always accepted, even while no block becomes final."""
 _OVERLOAD_MS: Final = 10_000
-"""Time after a refusal with an old queue, during which the node counts as overloaded."""
+"""How long the node counts as overloaded after it has refused a submission because of an old queue."""
 _MIN_OVERLOAD_BYTES: Final = 65_536
 
 
@@ -35,10 +35,10 @@ class Backlog:
 
     def __init__(self) -> None:
         self.overload_wait_ms: int | None = _WAIT_MS
-        """Under overload, the time within which the queue should be final. None: no shorter queue."""
+        """The target time in which the queue should become final under overload; None to keep the normal target."""
         self._overloaded_until_ms = 0
         self._slots: deque[tuple[int, int]] = deque(maxlen=_SLOTS)
-        """(which slot, bytes that got final in it)"""
+        """(window number, bytes that became final in that window)"""
 
     def final(self, size_bytes: int, now_ms: int) -> None:
         """Record that this many bytes from this node's clients have become final."""

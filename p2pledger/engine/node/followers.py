@@ -1,17 +1,16 @@
 """Reports provisional outcomes to the clients that want them before their transactions are final.
 
-A session that *follows* is told, beside the one *settled* at the end, what the chain that the node follows says of its
-transactions so far:
+Besides the final *settled*, a session that *follows* gets the status of its transactions on the node's current chain:
 
     pending      executed in a block of that chain, with this outcome
     reverted     the chain with that block is no longer followed; the transaction waits for its next chance
     confirmed    the policies of all assets that it touches are met: so many blocks stand above it
 
-The newest word counts. *Pending* may come again, at another height and with another outcome, and takes back what was
-said before, *confirmed* too. Each word is said once for each time that it becomes true, and none after *settled*.
+The newest status applies. *Pending* may come again, at another height and with another outcome, and replaces any
+earlier status, even *confirmed*. A status is sent once each time it becomes true, and none after *settled*.
 
-A policy is a row of table FINALITY in the state after the block. An asset without one is only to be relied on when it
-is final, and so is a transaction that touches no asset: nobody is told *confirmed* about those.
+A policy is a row of table FINALITY in the state after the block. A transaction is never *confirmed* if it touches no
+asset, or an asset without a policy. It is reliable only when final.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class _Outcome:
 
 
 class Followers:
-    """The following sessions of one node, and what they were told of the blocks that are not final."""
+    """The sessions that get provisional outcomes, and the outcomes that they were sent for blocks that are not final."""
 
     def __init__(self, parameters: Parameters, desk: Desk, pool: BatchPool, chain: Chain) -> None:
         self._limit_bytes = parameters.max_transaction_bytes
@@ -53,7 +52,7 @@ class Followers:
         self._chain = chain
         self._clients: set[int] = set()
         self._told: dict[bytes, list[_Outcome]] = {}
-        """By block: outcomes told as pending or confirmed and not taken back."""
+        """By block, the outcomes that were reported as pending or confirmed, and not reverted."""
         self._unconfirmed: dict[bytes, list[_Outcome]] = {}
         """By block, the reported outcomes that still wait for their confirmation depth."""
 
@@ -68,7 +67,10 @@ class Followers:
         self._clients.discard(client)
 
     def moved(self, left: list[Entry], joined: list[Entry], head: Entry) -> list[Tell]:
-        """The chain that is followed lost some blocks (newest first) and got others (oldest first), executed ones."""
+        """Return the reports for a change of head.
+
+        ``left`` is newest first and ``joined`` oldest first; all are executed.
+        """
         if not self._clients:
             self._told.clear()
             self._unconfirmed.clear()

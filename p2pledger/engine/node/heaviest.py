@@ -1,19 +1,19 @@
 """A node's part in the chain family: proof of work, proof of stake, delegates and authorities.
 
-A block is executed as soon as its engine has found producer, proof and content right, each on a version of the state of
-its own. Among executed blocks the engine chooses the chain to follow; its last block is the node's head, and its tip.
-When another branch wins the node moves over to it, and nothing is undone. A block is final when enough stand above it.
+A block is executed as soon as its engine has validated its producer, proof and content. Each block has its own state
+version. Among executed blocks the engine chooses the chain to follow; its last block is the node's head, and its tip.
+When another branch wins the node moves over to it, and nothing is undone. A block is final when enough blocks follow
+it.
 
-What follows from that:
+Consequences:
 
-* **Pace.** Slots are the engine's business. When it asks for a block there is no more to wait for; and since nobody
-  knows who has the next slot, batches leave as soon as there are any.
-* **Batches.** Nobody certifies a block, so nobody is known to hold what it names, except whoever has shown it. Several
-  blocks get final together, or none, and for each its producer had a slot: so what they name is kept while there is
-  memory, whatever the lane of its maker.
-* **Blame.** A block that turns out not to be executable, although its producer and its content were right, stays as it
-  is: nobody can build on it.
-* **Start.** A node makes no blocks before it has looked around, or it might make a chain alone.
+* **Pace.** The engine tracks the slots, so a block is built as soon as it asks. The next producer is unknown, so
+  batches are sent at once.
+* **Batches.** Blocks have no certificates, so only a block's sender is known to hold its batches. Several blocks may
+  become final together, and each needed a slot. So their batches are kept while there is memory, even beyond their
+  makers' lanes.
+* **Blame.** A validated block that cannot be executed is left in the tree, and no block can extend it.
+* **Start.** A node makes no blocks before it knows its peers' heights, so that it does not fork on its own.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _SENDERS: Final = 4_096
 _MOST_OPEN_BYTES: Final = 512 * 1_048_576
 """The total bytes of open batches up to which the batches of unaccepted blocks are kept."""
 _HASHES_PER_US: Final = 4
-"""Hashes that a search is taken to make in a microsecond."""
+"""The assumed hash rate of a search, per microsecond."""
 _STORED_BRANCH: Final = 2_048
 """Most blocks that are read from the disk for the engine at once."""
 

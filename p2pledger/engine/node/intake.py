@@ -2,14 +2,14 @@
 
 Both ways end in the pool of held batches, from which blocks are made:
 
-1. A submission waits until its encoding and signatures are checked, and then in the mempool. One check at a time goes
-   over everything that waits: under load the checks grow and their overhead does not.
+1. A submission waits until its encoding and signatures are checked, and then in the mempool. One check runs at a time
+   and covers all waiting submissions, so its overhead does not grow with load.
 2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is sent off at once,
    ahead of any ordering, and made durable.
-3. A batch of another maker is checked whole, held, and made durable. Each maker has a lane; what exceeds it is dropped,
-   unless a block needs it.
+3. A batch of another maker is checked whole, held, and made durable. Each maker has a lane; batches beyond it are
+   dropped, unless a block needs them.
 
-When a batch is final its clients are told. When nobody orders it for long it is dropped, and they are told that too.
+Clients are notified when their batch becomes final, or is dropped because it stayed unordered for too long.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["Intake"]
 
 _SIGNATURE_US: Final = 10
-"""What the check of a signature is taken to cost, in microseconds."""
+"""The estimated cost of verifying a signature, in microseconds."""
 _STALL_MS: Final = 1_000
-"""Time without a final block after which held batches are streamed again: perhaps the others do not hold them."""
+"""The time without a final block after which held batches are resent, in case other nodes lack them."""
 _STALL_CAP_MS: Final = 30_000
 """The longest wait before batches are streamed again. The wait doubles while nothing becomes final."""
 _STREAMED_AGAIN: Final = 16
 _STREAMED_BY_ALL: Final = 64
-"""The most batches that one node streams again at once, and the most for all validators together."""
+"""The limit on batches resent at once during a stall, for one node and also for all validators together."""
 _CHECKED_AT_ONCE: Final = 32
 """The number of waiting transactions that starts a check without further delay."""
 _CHECKED_BYTES: Final = 1_048_576
@@ -76,7 +76,7 @@ _NOBODY: Final = -1
 
 @dataclass(frozen=True, slots=True)
 class _Arrived:
-    """A batch of another maker, who brought it, and whether it was asked for."""
+    """Another maker's batch, the peer that sent it, and whether it was requested."""
 
     digest: bytes
     data: bytes
@@ -85,7 +85,7 @@ class _Arrived:
 
 
 class Intake:
-    """The batches of one node, from their makers into the pool and out of it."""
+    """Moves one node's batches into the pool, and out of it when they are final or stale."""
 
     def __init__(self, home: Home, family: Family, recovery: Recovery, urgent: frozenset[int] = frozenset()) -> None:
         self._home = home
@@ -163,9 +163,9 @@ class Intake:
             yield self._moved_ms + self._stall_ms
 
     def tick(self) -> None:
-        """Stream the oldest batches again, whoever made them, when nothing got final for long.
+        """Resend the oldest batches of any maker if no block has become final for a long time.
 
-        Their maker may be gone, and the leader may not hold them.
+        Their maker may be gone, and the leader may lack them.
         """
         if not self._may_stall() or self._out.now_ms < self._moved_ms + self._stall_ms:
             return
@@ -233,7 +233,7 @@ class Intake:
         return self._backlog.is_too_long(waiting_bytes, oldest_ms, self._out.now_ms)
 
     def hand_in(self, own: Candidate) -> None:
-        """A transaction of the node itself, already checked."""
+        """Queue one of the node's own transactions, which is already checked."""
         self._admitted_epoch = self._family.validators.epoch
         if self._fast_lane.takes(_NOBODY, (own.data,), self._out.now_ms) and self._has_room_for((own.data,)):
             self._make_batch([own.data], (Segment(_NOBODY, 0, 1),))
@@ -241,10 +241,10 @@ class Intake:
             self.desk.mempool.add(_NOBODY, own, self._out.now_ms)
 
     def check_submissions(self) -> None:
-        """Begin the next check, if it is due.
+        """Start the next check of submissions, if it is due.
 
-        While blocks come nothing is checked before a batch may leave: it could not leave earlier anyway, and to check
-        eight signatures costs little more than to check two. But the client does not wait long for its answer.
+        While blocks are being made, the check waits until a batch could be sent, since eight signatures cost little
+        more than two. The delay is bounded by ``_ANSWER_MS``.
         """
         due_ms = self._check_due_ms
         if due_ms is None or self._out.now_ms < due_ms:
@@ -266,7 +266,7 @@ class Intake:
 
     @property
     def _check_due_ms(self) -> int | None:
-        """When to check what clients handed in; None while nothing waits for that."""
+        """When to check the waiting submissions; None if there are none."""
         since_ms = self.desk.waiting_since_ms
         if since_ms is None or self.desk.waiting_count >= _CHECKED_AT_ONCE:
             return since_ms
@@ -286,7 +286,7 @@ class Intake:
 
     @property
     def makes_batches(self) -> bool:
-        """Whether this node can sign batches, and others take them."""
+        """Whether this node can sign batches that other nodes accept."""
         if self._home.keypair.trouble:
             return False
         return self._family.pending_restart is None and self.may_make(self._own_key, self._family.validators.epoch)
@@ -314,12 +314,12 @@ class Intake:
         return self.pool.has_room(self._own_key, self._parameters.max_batch_bytes)
 
     def close_batches(self) -> bool:
-        """Cut the mempool into batches. True if one was made.
+        """Cut the mempool into batches. Return whether any was made.
 
-        While no own batch waits to be ordered: as soon as the next block could take it, so a lone trade loses no time,
-        and what comes while the last block is being agreed upon travels together, and as late as it may. Otherwise in
-        the next view, when a whole batch is waiting, or after ``batch_delay_ms``: under load batches grow and their
-        number does not. What is being checked comes along.
+        If none of this node's batches is unordered, a batch closes just in time for the next block. A lone trade then
+        loses no time, and trades that arrive during a view travel together. Otherwise a batch closes in the next view,
+        when it is full, or after ``batch_delay_ms``, so load increases the size of batches rather than their number. It
+        waits for a running check, to include those transactions.
         """
         now_ms, mempool = self._out.now_ms, self.desk.mempool
         oldest_ms = mempool.oldest_ms
@@ -339,7 +339,7 @@ class Intake:
         return closed
 
     def _make_batches(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
-        """Make one batch, or several where work is counted: one above ``block_work`` would never be executed."""
+        """Make one batch, or several if blocks have a work limit: a batch above ``block_work`` would never be executed."""
         if not self._limits.work:
             self._make_batch(transactions, segments)
             return
@@ -348,7 +348,7 @@ class Intake:
             self._make_batch(*piece)
 
     def _make_batch(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> bool:
-        """Return False if the signer has failed. The batch is then made when it is back."""
+        """Sign and send a batch. If the signer fails, return False and keep the transactions until it is back."""
         self._sequence += 1
         self._slot = self._family.batch_slot
         epoch = self._family.validators.epoch
@@ -390,7 +390,7 @@ class Intake:
     # --- 3: batches from peers ------------------------------------------------------------------------------------
 
     def may_pass_on(self, batch: bytes) -> bool | None:
-        """Whether others should get a batch from here (``Node.may_pass_on``)."""
+        """Return whether a batch may be forwarded (``Node.may_pass_on``)."""
         if likely_digest(batch) in self.pool.open:
             return True
         signed = signed_columns(batch, self._network_id, self._parameters)
@@ -400,7 +400,7 @@ class Intake:
         return (signed.rules_version <= self._rules_version and self.may_make(signed.maker, signed.epoch)) or None
 
     def receive(self, data: bytes, sender: bytes, *, wanted: bool, digest: bytes | None = None) -> None:
-        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter."""
+        """Handle a batch from a peer. A ``wanted`` one was requested for a block, and may exceed its maker's lane."""
         digest = digest or likely_digest(data)
         if digest is None:
             self._out.offend(sender, "malformed_batch", "a batch is malformed")
@@ -410,24 +410,25 @@ class Intake:
             self._check(digest, data, sender, wanted=wanted)
 
     def want(self, digests: Iterable[bytes], hints: tuple[bytes, ...]) -> None:
-        """Have batches fetched that a block names. ``hints``: node keys that should have them."""
+        """Request the batches that a block names. ``hints`` are the keys of nodes that should have them."""
         wanted = tuple(digest for digest in digests if digest not in self._checking)
         if wanted:
             self._out.put(WantBatches(wanted, hints))
 
     def _is_new(self, digest: bytes, *, wanted: bool) -> bool:
-        """Whether no final block has ordered a batch, or a quorum has accepted it again all the same.
+        """Return whether no final block has ordered a batch, or a quorum has nevertheless accepted it again.
 
-        Validators that started from a snapshot can be led to do that. The transactions then count as copies.
+        Validators that started from a snapshot can be tricked into that. The transactions then count as duplicates.
         """
         if not has_batch(self._home.archive, digest) and not self._retention.is_pruned(digest):
             return True
         return wanted and self._chain.needs(digest)
 
     def hold_again(self, digest: bytes) -> bool:
-        """Hold a batch that a recent block has ordered, and that a quorum has accepted again. False if it is none.
+        """Put a recently final batch back into the pool, since a quorum has accepted it again. Return False if it is
+        not recent.
 
-        No peer could supply it: a copy of a recent batch is ignored.
+        It cannot be fetched, because copies of recent batches are ignored.
         """
         data = self.pool.recent.get(digest)
         if data is not None:
@@ -538,7 +539,7 @@ class Intake:
     # --- the end of a batch ---------------------------------------------------------------------------------------
 
     def finalised(self, entry: Entry) -> None:
-        """The batches of the newest final block leave the pool, and the clients of own ones are told."""
+        """Remove the newest final block's batches from the pool, and report the outcomes to this node's clients."""
         block, outcome = entry.block, entry.outcome
         assert outcome is not None
         self._moved_ms = self._out.now_ms
@@ -556,7 +557,7 @@ class Intake:
             at += count
 
     def forget(self) -> None:
-        """Drop batches that nobody ordered for long, in memory and on disk, and old blocks and certificates there."""
+        """Drop long-unordered batches from memory and disk, and obsolete blocks and certificates from disk."""
         # A block above the final one may order a batch at last: then it is needed.
         stale = tuple(
             digest

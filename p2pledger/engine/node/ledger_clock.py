@@ -12,9 +12,9 @@ caught up. Under Simplex it therefore also counts from the parent block, by the 
     a voter accepts      max(Unix time + max_drift_ms,  parent's time + 1 + the time since it first saw the parent)
 
 With honest leaders a ledger that is ahead runs at half speed at most, until the clocks have reached it. A faulty leader
-can keep a lead, but adds only the one millisecond by which every block must follow its parent. For that, a
-block that arrives too early counts as seen only once it is notarised: otherwise leaders could show their blocks early
-to a different minority each time, and add up the head starts.
+can keep the ledger ahead, but gains only the one millisecond by which every block must follow its parent. To ensure
+that, a block that arrives too early counts as seen only once it is notarised: otherwise leaders could show their blocks
+early to a different minority each time, and add up the head starts.
 
 The chain engines need one clock that never goes back (``server/clock.py``), so their offset stays 0.
 """
@@ -25,7 +25,7 @@ from p2pledger.engine.node.chain import Entry
 
 
 class LedgerClock:
-    """All ``now_ms`` are of the steady clock."""
+    """Converts between the steady clock, which every ``now_ms`` uses, and ledger time."""
 
     __slots__ = ("_started_ms", "offset_ms")
 
@@ -34,7 +34,7 @@ class LedgerClock:
         self._started_ms: int | None = None
 
     def count_from_blocks(self, now_ms: int) -> None:
-        """Let blocks carry the time forward. Those that the node has on its disk count as seen now."""
+        """Start counting ledger time from parent blocks too. Blocks loaded from disk count as first seen now."""
         self._started_ms = now_ms
 
     def time_ms(self, parent: Entry, now_ms: int) -> int:

@@ -1,8 +1,8 @@
 """Transactions that clients gave this node and that are not in a batch yet.
 
-Bounded by bytes, for all and for each client: what it cannot keep it refuses with *busy*, before it promises anything.
-Every transaction in here has been scanned and its signatures checked, for a batch with one bad signature would be
-refused whole by everybody.
+The mempool has a byte limit in total and per client. Beyond it, submissions are refused as *busy* before they are
+admitted. Every transaction in here has been scanned and its signatures checked, because one bad signature would make
+every node refuse the whole batch.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["CAPACITY_BYTES", "Candidate", "Checked", "Mempool", "check_transacti
 
 CAPACITY_BYTES: Final = 16 * 1024 * 1024
 CLIENT_SHARE: Final = 2
-"""One client may fill at most this part (a half) of the mempool."""
+"""One client may fill at most 1 / ``CLIENT_SHARE`` of the mempool."""
 
 _CODES: Final = {"wrong_network": Reason.WRONG_NETWORK, "too_large": Reason.TOO_LARGE, "too_many": Reason.TOO_LARGE}
 
@@ -44,8 +44,7 @@ class Candidate:
 class Checked(Sequence[Candidate | Reason]):
     """The result of checking transactions together: a candidate or a refusal for each.
 
-    Where none is refused (``reasons`` is empty) nobody has to look at one alone: ids, heights and numbers of signatures
-    are there for all.
+    If none is refused (``reasons`` is empty), the ids, heights and signature counts can be read in bulk.
     """
 
     __slots__ = ("_columns", "_rows", "reasons", "transactions")
@@ -94,7 +93,7 @@ class Checked(Sequence[Candidate | Reason]):
         return self._columns.signature_counts()
 
     def replay_keys(self) -> list[bytes]:
-        """Return the keys of all in the replay table, where none is refused."""
+        """Return the replay-table keys of all transactions. Valid only if none was refused."""
         return self._columns.replay_keys()
 
 
@@ -107,7 +106,8 @@ def check_transactions(
 ) -> Checked:
     """Check each transaction, and return a candidate or a refusal for it. Pure; microseconds per signature in C.
 
-    ``rules_version``: that of the block that comes next. ``most_work``: what a block executes; 0 for no limit."""
+    ``rules_version`` is the next block's. ``most_work`` is a block's work limit, or 0 for none.
+    """
     columns, refused = core.scan_transactions(transactions, network_id, limits_of(parameters))
     verdict = core.verify_columns(columns)
     reasons = {index: _CODES.get(code, Reason.MALFORMED) for index, code in refused}
@@ -158,7 +158,7 @@ class Mempool:
         self.add_all(client, (candidate.data,), (candidate.signatures,), now_ms)
 
     def add_all(self, client: int, transactions: Sequence[bytes], signatures: Sequence[int], now_ms: int) -> None:
-        """``signatures``: how many each transaction has."""
+        """Add a client's transactions. ``signatures`` has the number of signatures of each."""
         if not transactions:
             return
         size_bytes = sum(map(len, transactions))

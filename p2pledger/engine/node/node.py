@@ -10,14 +10,14 @@ What happens to a transaction here:
 3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is.
 4. A block that is final and executed becomes the new root (``_finalise``); its clients are told.
 
-How the nodes of a network agree on a block, and what follows from that for pace, tip and verdicts, its *family* knows:
-``voting.py`` or ``heaviest.py``, which answer the same questions (``family.py``).
+The consensus *family* decides the pace, the tip and when verdicts apply. It is ``voting.py`` or ``heaviest.py``, which
+implement one interface (``family.py``).
 
-A node never waits: what cannot go on yet is kept in the proposals, in ``_build`` or in the chain, and every event that
-could help ends in ``proceed``, which tries all of them again until nothing moves.
+A node never blocks. Pending work stays in the proposals, in ``_build`` or in the chain. After each relevant event,
+``proceed`` retries all of it until there is no more progress.
 
-Promises. Nobody proposes or votes on a parent that is not executed. A notarise vote comes after the records of its
-block and batches in the order of effects. A node whose root differs from that of an accepted block stops and says so.
+Invariants: a node neither proposes nor votes on an unexecuted parent. A notarise vote comes after the records of its
+block and batches in the order of effects. A node whose root differs from that of an accepted block stops with an error.
 """
 
 from __future__ import annotations
@@ -115,13 +115,16 @@ class Node:
         self.has_news = False
         """Whether an input has arrived since the last ``proceed``."""
         self.inline_us = 0
-        """The cost of the small jobs that one ``proceed`` runs itself. The shell gets all others as ``Compute``."""
+        """The budget for small jobs that one ``proceed`` runs inline, in microseconds.
+
+        Other jobs go to the shell as ``Compute``.
+        """
         self.transactions_final = 0
         self.faults_contained = 0
         self.is_read_only = False
         """Whether the node refuses submissions and reports no evidence, even if peers would accept its batches."""
         self.index_port: int | None = None
-        """Where clients find the index that is kept beside this node; 0: it is starting; None: there is none."""
+        """The port of this node's history index; 0 while it is starting, and None if there is none."""
         self._spec = Chainspec.of(genesis, faults)
         self.rules = Rules(self._spec, self.out)
         """Determines the rules version of each block."""
@@ -207,7 +210,7 @@ class Node:
 
     @property
     def tip(self) -> Entry:
-        """The block on which the next one will stand."""
+        """The parent of the next block."""
         return self._family.tip
 
     @property
@@ -218,7 +221,10 @@ class Node:
 
     @property
     def may_produce(self) -> bool:
-        """Whether this node makes blocks when its engine asks for one. (Chain family: not before it was told to.)"""
+        """Whether this node builds blocks when its engine asks.
+
+        In the chain family, only after ``begin_to_produce``.
+        """
         return self._family.may_produce
 
     @property
@@ -274,7 +280,7 @@ class Node:
         return self._family.has_judged(block_id)
 
     def knows(self, block_id: bytes) -> bool:
-        """Whether this block is in the chain or was stored: it needs not come again."""
+        """Return whether this block is in memory or stored, and so need not be fetched."""
         return self.chain.get(block_id) is not None or self.archive.block(block_id) is not None
 
     def is_executed(self, block_id: bytes) -> bool:
@@ -283,7 +289,7 @@ class Node:
         return entry.outcome is not None if entry is not None else self.archive.block(block_id) is not None
 
     def is_validator(self, key: bytes) -> bool:
-        """Whether this key belongs to a validator, now or in the epochs around."""
+        """Return whether this key is a validator's in the previous, the current or an already fixed later epoch."""
         return self.epochs.has_seat(self.final_version, self.validators.epoch, key)
 
     def validators_of(self, epoch: int) -> Validators | None:
@@ -300,7 +306,7 @@ class Node:
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
         """Return the finality proof of an epoch's last block, if a closing block outside the chain finalised it.
 
-        The blocks that close the epoch, oldest first, and the finalisation of the last; None if there is no such.
+        The proof is the closing blocks, oldest first, and the finalisation of the last of them. Otherwise return None.
         """
         return self._family.closing(height)
 
@@ -397,7 +403,7 @@ class Node:
         """Accept final blocks from a peer. The caller has checked that they link to our root and end with a
         finalisation.
 
-        They are final at once; the engine, which may know of a much later finalisation already, follows.
+        They are final at once. The engine is notified afterwards, and may already know a much later finalisation.
         """
         self._begin(now_ms)
         self._turns.fetched = certificate
@@ -431,9 +437,9 @@ class Node:
     def receive_batch(
         self, data: bytes, sender: bytes, *, wanted: bool, now_ms: int, digest: bytes | None = None
     ) -> list[NodeEffect]:
-        """A batch from a peer. ``wanted``: it was asked for, because a block names it, so the lane does not matter.
+        """Handle a batch from a peer. A ``wanted`` one was requested for a block, and may exceed its maker's lane.
 
-        ``digest``: its ``likely_digest``, if the caller has computed that.
+        ``digest`` is its ``likely_digest``, if the caller has computed that.
         """
         self.out.now_ms = now_ms
         self._intake.receive(data, sender, wanted=wanted, digest=digest)
@@ -441,7 +447,7 @@ class Node:
         return self.out.take()
 
     def computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
-        """The result of a ``Compute``."""
+        """Handle the result of a ``Compute``."""
         self._begin(now_ms)
         self.out.computed(job, result)
         return self.out.take()
@@ -488,7 +494,7 @@ class Node:
         self._followers.follow(client, wanted=wanted)
 
     def close_client(self, client: int) -> None:
-        """A client's session has ended; nobody is left to be told."""
+        """Stop reporting to a client whose session has ended."""
         self._intake.desk.close(client)
         self._followers.close(client)
 
@@ -499,7 +505,7 @@ class Node:
     # --- verdicts and proposals for the engine --------------------------------------------------------------------
 
     def _try_checks(self) -> bool:
-        """Answer the engine about proposed blocks, as far as it is possible by now. True if something was answered."""
+        """Give the engine the available verdicts on proposed blocks. Return whether there were any."""
         answered = False
         for verdict in self._proposals.verdicts(self.out.now_ms, self._family.voted_view):
             block, reason = verdict.block, verdict.reason
@@ -620,7 +626,7 @@ class Node:
     # --- the chain that is followed, and what is final of it ------------------------------------------------------
 
     def move_head(self, entry: Entry, reason: str) -> None:
-        """Follow the chain of an executed block, and tell those who follow their transactions."""
+        """Make an executed block the head, and notify the clients that get provisional outcomes."""
         left, joined = self.head.move(entry, reason)
         if left:
             fork = self.head.forks[-1]
@@ -783,7 +789,10 @@ class Node:
         self._skipped = SkippedTime(start_ms, end_ms, self.final_height)
 
     def _skipped_time_ms(self, parent: Entry) -> int | None:
-        """Return the past time of the next block, if it has one. Earlier rules versions know no outages."""
+        """Return the next block's time if it falls in skipped time, else None.
+
+        Rules versions without outages skip none.
+        """
         header = parent.block.header
         if self._skipped is None or parent.outcome is None or header.time_ms >= self._skipped.end_ms:
             return None
@@ -802,7 +811,7 @@ class Node:
         return self._family.change_waits(entry) or self.rules.change_waits(entry)
 
     def _update_work(self) -> bool:
-        """Notify the engine when work that it cannot see begins or ends. Return True if it was notified."""
+        """Notify the engine when pending work outside its view begins or ends. Return whether it was notified."""
         family, tip = self._family, self._family.tip
         ordering = bool(tip.digests) or self._intake.holds_unordered(tip)
         has_work = ordering or self._change_waits(tip) or family.roots_wait() or self._is_due(tip)

@@ -28,7 +28,7 @@ class Outbox:
         self._jobs: dict[int, Callable[[Any], None]] = {}
         self._job_count = 0
         self.inline_left_us = 0
-        """The cost of the jobs that the node may still run itself in this turn."""
+        """The remaining budget for inline jobs in this ``proceed``, in microseconds."""
         self.inline_jobs: list[tuple[Callable[[], Any], Callable[[Any], None]]] = []
 
     def put(self, *effects: NodeEffect) -> None:
@@ -64,7 +64,7 @@ class Outbox:
             self.compute(run, done, cost_us=cost_us)
 
     def run_inline_jobs(self) -> bool:
-        """Return whether there were any."""
+        """Run the queued inline jobs. Return whether there were any."""
         if not self.inline_jobs:
             return False
         while self.inline_jobs:
@@ -73,14 +73,14 @@ class Outbox:
         return True
 
     def computed(self, job: int, result: Any) -> None:
-        """The value of a ``Compute`` is here."""
+        """Pass the result of a ``Compute`` to its callback."""
         self._jobs.pop(job)(result)
 
     def log(self, level: str, event: str, *fields: tuple[str, str | int]) -> None:
         self.put(Log(level, event, fields))
 
     def offend(self, sender: bytes, code: str, sentence: str) -> None:
-        """A peer sent what no honest node sends."""
+        """Log and report a peer's protocol violation."""
         self.log("warning", code, ("peer", sender.hex()[:16]), ("sentence", sentence))
         self.put(consensus.Offence(sender, code))
 

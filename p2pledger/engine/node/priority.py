@@ -2,7 +2,7 @@
 
 A submission of a few proposals, votes, attestations or reports skips the node's queues, even while the node is busy,
 and becomes a batch of its own. A leader with more batches than fit a block takes such batches early. Beyond the bounds
-they wait in line like everything else. All of this is a node's own choice, and no rule of validity.
+they wait in line like everything else. All of this is local policy, not a validity rule.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ _PER_SECOND: Final = 64
 
 
 def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
-    """Return whether these are a few transactions, and all their operations have priority.
+    """Return whether the transactions are few enough to skip the queues, and all their operations have priority.
 
-    ``urgent`` has the codes of the application's operations that do.
+    ``urgent`` has the codes of the application's priority operations.
     """
     return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_others(urgent)))
 
 
 @cache
 def _others(urgent: frozenset[int]) -> bytes:
-    """Return a table of costs by which the work of a transaction is its number of other operations."""
+    """Return a cost table under which a transaction's work is its number of operations without priority."""
     return b"".join(struct.pack(">II", code not in urgent | _OWN_URGENT, 0) for code in range(256))
 
 

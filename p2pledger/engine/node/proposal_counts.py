@@ -1,16 +1,16 @@
 """Counts the proposals that each validator made, missed or left without their batches, since this node started.
 
-The final chain shows which turns gave no block: the views or slots between a block and its parent, and under proof of
-authority the slot of a block that is out of turn. It does not show whose fault that was. So the node takes notes while
-a turn lasts, and reads them when the next block becomes final.
+The final chain shows which leader turns produced no block: the views or slots between a block and its parent, and under
+proof of authority the slot of a block that is out of turn. It does not show whose fault that was. So the node records
+its observations during each turn, and evaluates them when the next block becomes final.
 
     proposed    the validator's block is final
     withheld    it signed a block, and nobody supplied that block's batches on request
     missed      it owed a block, and no valid one arrived in time
     excused     its turn gave no block, and this node has no reason to blame it
 
-A leader *owes* a block only for work that it must know of. Where the network rests between transactions (Simplex, proof
-of authority) that is an unfinished block, or under Simplex a batch that this node has sent itself. The batch of a third
+A leader *owes* a block only for work that it must know of. Where an idle network makes no blocks (Simplex, proof of
+authority) that is an unfinished block, or under Simplex a batch that this node has sent itself. The batch of a third
 party does not count: its maker may have sent it to everybody but the leader. Likewise an earlier leader may have kept
 its block from it. So under Simplex a leader is excused unless it voted for the parent, or is silent. Proof of work and
 of stake have no turns, so nothing is missed there.
@@ -42,7 +42,7 @@ _MISSED_IF_SILENT: Final = "missed if silent"
 _NEAR_VIEWS: Final = 64
 _MAX_NOTES: Final = 4_096
 _MAX_KEYS: Final = 1_024
-"""In a public network anybody may produce. The key that was counted longest ago is forgotten."""
+"""The maximum number of keys counted, since in a public network anybody may produce. The least recent is dropped."""
 _FETCH_MS: Final = 1_000
 """Chain family: how long batches must have been requested in vain before they count as withheld."""
 
@@ -53,7 +53,7 @@ class _Note:
 
     seen_ms: int
     is_owed: bool
-    """Chain family: whether everybody knew that a block was needed on this one's parent."""
+    """Whether all nodes knew that the parent needed a child block. Chain family only."""
     is_valid: bool = False
     missing: tuple[bytes, ...] = ()
     missing_ms: int = 0
@@ -61,10 +61,10 @@ class _Note:
 
 
 class ProposalCounts:
-    """``by_key`` has the count of each of ``OUTCOMES`` by node key. ``lacks``: whether a batch has not arrived."""
+    """Counts each of ``OUTCOMES`` per node key, in ``by_key``. ``lacks`` returns whether a batch is missing."""
 
     def __init__(self, home: Home, family: Family, lacks: Callable[[bytes], bool], has_own: Callable[[], bool]) -> None:
-        """``has_own``: whether a batch of this node waits to be ordered."""
+        """``has_own`` returns whether one of this node's batches is unordered."""
         self._home, self._family, self._lacks, self._has_own = home, family, lacks, has_own
         self._engine = home.genesis.engine
         self._clock = Clock(home.genesis.time_ms, home.genesis.parameters.slot_ms)
@@ -100,7 +100,10 @@ class ProposalCounts:
         return parent is not None and any(entry.is_loaded for entry in chain.ancestry(parent))
 
     def heard(self, event: Input) -> None:
-        """Simplex: note who takes part in giving up a view. An honest leader does, with a vote or the certificate."""
+        """Under Simplex, record which nodes help to nullify a view.
+
+        An honest leader sends a vote or the certificate.
+        """
         if isinstance(event, VoteArrived) and event.vote.kind is VoteKind.NULLIFY:
             self._note_alive(event.sender, event.vote)
         elif isinstance(event, CertificateArrived) and event.certificate.kind is VoteKind.NULLIFY:

@@ -1,8 +1,7 @@
 """Validates the blocks that other nodes propose, and builds this node's own.
 
-The engine knows who may propose; whether what is proposed makes sense is said here. A verdict can be open for a while:
-the parent may still be executing, batches may still be on their way. Each block gets exactly one in the end, unless
-nobody wants it any more.
+The engine checks the proposer, and this module checks the content. A verdict may have to wait for the parent's
+execution or for batches. Each block gets exactly one, unless it becomes obsolete first. The reasons for a rejection:
 
     not_admitted            who found the work has no seat in a network that is not public
     old_height              at or below the final block (where nobody votes the chain has let it go then)
@@ -72,7 +71,10 @@ class Verdict:
 
 @dataclass(slots=True)
 class _Question:
-    """``missing`` are the batches that were not held when the block was looked at; the last one is awaited first."""
+    """A pending request for a verdict.
+
+    ``missing`` are the batches absent at the last check; the last is awaited first.
+    """
 
     block: Block
     sender: bytes
@@ -109,8 +111,10 @@ class Proposals:
         urgent: frozenset[int] = frozenset(),
         clock: LedgerClock | None = None,
     ) -> None:
-        """``key`` is the own node key (32 bytes), the proposer of what is built here. ``builders``: who has built on a
-        block that is not accepted yet."""
+        """``key`` is this node's key (32 bytes), which its blocks name as proposer.
+
+        ``builders`` returns the producers that have extended an unaccepted block.
+        """
         self._genesis = genesis
         self._parameters = genesis.parameters
         self._key = key
@@ -123,12 +127,12 @@ class Proposals:
         self._urgent = urgent
         self._clock = clock or LedgerClock()
         self._has_epochs = not Epochs(genesis).is_endless
-        """Whether headers name epochs, or only heights do."""
+        """Whether a block's epoch is read from its header, rather than derived from its height."""
         parameters = genesis.parameters
         self.room = BlockRoom(parameters.block_bytes, parameters.max_batch_bytes, parameters.view_timeout_ms // 4)
         self._questions: dict[bytes, _Question] = {}
         self._absent: set[bytes] = set()
-        """Batches that open questions name and that were not on the disk when it was asked."""
+        """The batches that pending blocks name, and that were not found on disk."""
 
     # --- verdicts -------------------------------------------------------------------------------------------------
 
@@ -139,8 +143,8 @@ class Proposals:
     def verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
         """Return the verdicts that are available now. Answered and obsolete requests are removed.
 
-        ``view``: the one that is voted in, so that blocks of earlier ones do not matter. None where nobody votes: there
-        a block matters as long as the chain has it.
+        ``view`` is the current view, and blocks of earlier views are obsolete. It is None in the chain family, where a
+        block needs a verdict as long as it is in the tree.
         """
         if not self._questions:
             if self._absent:
@@ -270,9 +274,9 @@ class Proposals:
         return Block(header, tuple(digests))
 
     def _digests_for(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
-        """Held batches that the parent's ancestry does not order, within the capacity of a block.
+        """Choose held batches for a child of ``parent``, within a block's capacity.
 
-        Not those with an operation that the rules of the block do not know.
+        It skips batches that an ancestor orders, or that have an operation which the block's rules version lacks.
         """
         ordered = self._chain.ordered(parent)
         waiting = [

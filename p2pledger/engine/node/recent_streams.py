@@ -26,7 +26,7 @@ from p2pledger.primitives.codec import decode_own, encode_own
 from p2pledger.primitives.responses.history import WHOLE_BLOCK, BlockEntries, EventsAnswer, Position
 
 _KEEP_MS: Final = 60_000
-"""Time after the last query for which blocks are derived."""
+"""How long after the last query the node keeps deriving entries from blocks."""
 _MAX_BLOCKS: Final = 16_384
 _MAX_ENTRIES: Final = 65_536
 _MAX_PENDING_BLOCKS: Final = 1_024
@@ -45,7 +45,7 @@ class _Pending:
 
 @dataclass(frozen=True, slots=True)
 class _Derived:
-    """Entries are encoded, to save memory. ``ids`` has the transactions that they name, by number."""
+    """One block's stream entries, encoded to save memory. ``ids`` maps their transaction numbers to identifiers."""
 
     id: bytes
     time_ms: int
@@ -54,7 +54,10 @@ class _Derived:
 
 
 class RecentStreams:
-    """The window has the blocks above ``_base`` up to ``height``. ``news`` collects the streams that get entries."""
+    """The window of stream entries, for the blocks above ``_base`` up to ``height``.
+
+    ``news`` collects the streams with new entries.
+    """
 
     def __init__(self, application: Application[Any], out: Outbox, final: Block) -> None:
         self._application, self._out = application, out

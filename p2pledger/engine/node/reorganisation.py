@@ -1,11 +1,11 @@
 """The chain that the node follows, and its reorganisations.
 
 The *head* is the newest executed block of that chain. Mostly it moves to a child. When another branch wins, the blocks
-down to the last common one are *left* and others are *joined*: a reorganisation. Nothing of a ledger has to be undone,
-for every block has its own version of the state; but what people were told about the left blocks is no longer so. What
-was in them waits in its batches, which stay here until they are final, and is ordered again.
+down to the last common one are *left* and others are *joined*: a reorganisation. No state is rolled back, since every
+block has its own version. But the outcomes reported for the left blocks no longer hold. Their batches stay in the pool,
+and are ordered again.
 
-The last reorganisations are remembered, with the transactions that fell out, for whoever wants to know.
+The latest reorganisations are kept for queries, with their reverted transactions.
 """
 
 from __future__ import annotations
@@ -50,7 +50,10 @@ class Head:
         """Reorganisations since the node started."""
 
     def move(self, new: Entry, reason: str) -> tuple[list[Entry], list[Entry]]:
-        """Follow the chain of this executed entry. Blocks left, newest first, and joined, oldest first."""
+        """Make an executed entry the head.
+
+        Return the blocks left, newest first, and the blocks joined, oldest first.
+        """
         assert new.outcome is not None
         old, self.entry, self.reason = self.entry, new, reason
         left, joined = self._chain.fork(old, new)

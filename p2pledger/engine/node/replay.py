@@ -1,7 +1,7 @@
 """Rebuilds the state at a restart from the final blocks on disk.
 
-A snapshot, or the genesis, and every final block after it executed once more. What comes out must be what the next
-header says; if it is not, the disk or this program is wrong, and the node does not start.
+The node loads a snapshot or the genesis, and executes every later final block again. Each result must match the next
+header. Otherwise the disk or the software is faulty, and the node does not start.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ __all__ = ["replay"]
 def replay(
     genesis: Genesis, archive: Archive, recovery: Recovery, application: Application[Any] | None = None
 ) -> tuple[Chain, tuple[Outcome, int] | None]:
-    """The chain's root as the disk remembers it: a snapshot or the genesis, and the final blocks after it executed.
+    """Replay the stored final blocks from a snapshot or the genesis, and return the chain rooted at the last one.
 
-    With the outcome before the root and its height, if it was computed on the way.
+    Also return the outcome and height of the root's parent, if the replay computed them.
     """
     limits, spec = limits_of(genesis.parameters), Chainspec.of(genesis)
     application = or_default(application)

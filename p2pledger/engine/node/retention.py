@@ -1,4 +1,4 @@
-"""What a node knows about how much of the past its disk keeps (docs/operating/storage.md)."""
+"""The interface through which a node learns how much history its disk keeps (docs/operating/storage.md)."""
 
 from __future__ import annotations
 
@@ -8,9 +8,7 @@ __all__ = ["Retention", "retention_of"]
 
 
 class Retention:
-    """This base is a disk that keeps every block, and neither snapshots nor validator-set proofs. The server's archive
-    extends it.
-    """
+    """The default retention: every block, but no snapshots or validator-set proofs. The server's archive extends it."""
 
     keeps_turns = False
 
@@ -21,7 +19,7 @@ class Retention:
 
     @property
     def joined_height(self) -> int:
-        """The snapshot that the node started from; 0 if it has seen every block."""
+        """The height of the snapshot that the node started from; 0 if it has seen every block."""
         return 0
 
     @property
@@ -44,7 +42,7 @@ class Retention:
         return None
 
     def want_turns(self) -> None:
-        """A peer needs missing validator-set proofs, so replaying old blocks for them is worthwhile."""
+        """Note that a peer needs missing validator-set proofs, so that old blocks are replayed to rebuild them."""
 
     def snapshots(self) -> list[tuple[int, int]]:
         """(height, bytes) of each snapshot, newest first."""

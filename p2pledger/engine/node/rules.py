@@ -1,17 +1,16 @@
 """How a node determines the rules version: when it builds or checks a block, and when a client submits transactions.
 
-The ledger says how a version comes into force (``ledger/rules_in_force.py``). Here it is remembered what the node's
-file says, and for which state an answer holds, since every step asks.
+``ledger/rules_in_force.py`` defines how a version comes into force. This module holds the activation from the node's
+rules file, and caches results, since every step needs them.
 
-**The file may come late.** Nodes read it at different times, and one that starts again reads it a moment later. So the
-first block of an epoch may always stay with the first version: those who have the file and those who have not could
-otherwise refuse each other's blocks, and nothing would get final. A block with a later version gets no vote from a node
-without the file. Where nobody votes a refusal is for ever, so there it waits until there is a file here too, or until a
-quorum of the validators has built on it: none of them would do that without the file. So a node that joins later needs
-no file.
+**The file may arrive late.** Nodes read it at different times, and a restarted node reads it shortly after its start.
+So an epoch's first block may always keep rules version 1. Otherwise nodes with and without the file could refuse each
+other's blocks, and none would become final. A node without the file does not vote for a block with a later version. In
+the chain family a refusal is permanent, so the verdict waits until the file arrives, or until a quorum of validators
+has built on the block, which they do only with the file. So a node that joins later needs no file.
 
-A node whose program cannot execute a version that is activated logs that as soon as it knows, and stops before the
-first block that has it: ``unknown_rules``.
+If this release cannot execute an activated version, the node logs that at once, and stops with ``unknown_rules`` before
+the first block of that version.
 """
 
 from __future__ import annotations
@@ -36,7 +35,8 @@ from p2pledger.primitives.errors import NodeStopped
 __all__ = ["Rules"]
 
 _MOST_BUILDERS: Final = 1_024
-"""The most descendants of the first block after rules version 1 whose producers are counted."""
+"""The maximum number of builders examined when deciding whether a quorum backs the first block after rules version 1.
+"""
 
 
 class Rules:
@@ -79,7 +79,7 @@ class Rules:
     def fits(self, header: Header, parent: Entry, builders: Iterable[bytes], epoch: int | None = None) -> bool | None:
         """Return whether an executed block's child has the right version; None while that depends on a missing file.
 
-        ``builders``: the keys of those who have made it, or blocks on it.
+        ``builders`` are the keys that produced the child or its descendants.
         """
         version = header.protocol_version
         if version == self.after(parent, epoch):
@@ -114,7 +114,7 @@ class Rules:
         return False
 
     def change_waits(self, tip: Entry) -> bool:
-        """Whether another version is to come soon: blocks are made until its epoch is there.
+        """Return whether a new rules version is imminent. Blocks are then produced until its epoch begins.
 
         This begins as late as for a validator change, so a version that is activated for next year causes no blocks
         now.

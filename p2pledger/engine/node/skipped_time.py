@@ -14,7 +14,7 @@ from p2pledger.engine.application import Application
 from p2pledger.engine.ledger.books import Readable
 
 MAX_BLOCKS: Final = 500
-"""Keeps a long jump short. After so many blocks the rest of the period is an outage."""
+"""The maximum number of blocks for one jump, to keep it short. The rest of the period counts as an outage."""
 
 
 @dataclass(frozen=True, slots=True)

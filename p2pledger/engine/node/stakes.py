@@ -1,12 +1,12 @@
 """Finds a producer's stakes by scanning the table incrementally, so that no block costs a full scan.
 
-Table STAKES is ordered by identifiers, and anybody may add rows to it, also behind a stranger's key. A producer that
-read all of it for every block could be silenced by dust. So each question reads a bounded stretch from where the last
-one ended, round and round, until as many rows are known as table STAKED counts; what is known is looked up by its
-identifier. A small table is read whole each time. Of very many rows behind one key those with the greatest amounts are
-kept: a tiny stake hardly ever wins.
+Table STAKES is ordered by identifiers, and anybody may add rows to it, even for another producer's key. A producer that
+read all of it for every block could be silenced by dust. So each lookup scans a bounded range from where the last one
+ended, wrapping around, until it has found as many rows as table STAKED counts. Known rows are read by identifier. A
+small table is read whole each time. If a key has very many rows, only the largest are kept: a tiny stake hardly ever
+wins.
 
-Who may produce is decided by one row, never by this list: it is the producer's own memory, and may be incomplete.
+Eligibility is decided by a single row, never by this list, which is a local cache and may be incomplete.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _MAX_KEYS: Final = 8_192
 
 
 def total_stake(version: core.Version) -> int | None:
-    """Return the sum of all stakes, or None if the state has no sum and they stand behind too many keys to add up."""
+    """Return the sum of all stakes; None if the state stores no sum and has too many staked keys to add up."""
     if (total := stake_total(Books(version))) and total.is_complete:
         return total.amount
     rows = version.scan(Table.STAKED, limit=_MAX_KEYS + 1)
@@ -42,10 +42,10 @@ class StakeFinder:
     def __init__(self) -> None:
         self._known: dict[bytes, set[bytes]] = {}
         self._after: dict[bytes, bytes] = {}
-        """By key, where the next stretch begins; absent at the beginning of the table."""
+        """By key, the position at which the scan resumes; absent if it starts at the beginning of the table."""
 
     def stakes_of(self, version: core.Version, key: bytes) -> tuple[tuple[bytes, Stake], ...]:
-        """(identifier, row) of the known stakes behind a key in this state, by identifier."""
+        """Return (identifier, row) of a key's known stakes in this state, ordered by identifier."""
         counted = version.get(Table.STAKED, key)
         wanted = 0 if counted is None else Staked.decode(counted).rows
         known = self._known.setdefault(key, set())

@@ -78,7 +78,7 @@ class Desk:
         return self._waiting_count
 
     def hand_in(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[Admitted]:
-        """Keep a submission until it is checked, or say *busy* at once."""
+        """Queue a submission for checking, or refuse it as *busy* at once."""
         size_bytes = _SUBMISSION_BYTES * (1 + len(transactions)) + sum(map(len, transactions))
         if not self.mempool.has_room(client, size_bytes + self._waiting_bytes):
             return [self.refuse(client, request, len(transactions))]
@@ -154,7 +154,7 @@ class Desk:
     def _admit_each(
         self, client: int, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
     ) -> list[Admitted | TellFinal]:
-        """One submission, of which each transaction is looked at alone."""
+        """Admit or refuse the transactions of one submission individually."""
         codes: list[int] = []
         executed: list[TellFinal] = []
         for result in results:
@@ -198,7 +198,8 @@ class Desk:
     def tell(self, held: HeldBatch, codes: bytes, root: Entry, rules: Mapping[int, str] = NO_RULES) -> list[TellFinal]:
         """Report the outcomes of one of this node's batches to its clients.
 
-        ``codes`` are its receipts' in the block ``root``, ``rules`` the names of what refused some, by index in it.
+        ``codes`` are the batch's receipt codes in the block ``root``. ``rules`` names the refusing rules, by index in
+        the batch.
         """
         ids, earlier = held.columns.ids, executed_earlier(held.columns, codes, root)
         height, time_ms = root.block.height, root.block.header.time_ms
@@ -235,12 +236,12 @@ class Desk:
     settle = tell  # its earlier name
 
     def expire(self, held: HeldBatch, root: Entry) -> list[TellFinal]:
-        """Tell the clients of an own batch that nobody ordered, and that cannot be executed any more."""
+        """Report ``expired`` to the clients of one of this node's batches that was never ordered."""
         expired = Reason.EXPIRED.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
         return self.tell(held, expired * held.columns.count, root)
 
     def interested(self, held: HeldBatch, clients: Set[int]) -> list[tuple[int, int]]:
-        """Which of these clients wait for which transactions of a batch: (client, index)."""
+        """Return (client, index) for each transaction of a batch that one of these clients waits for."""
         found = [
             (segment.client, index)
             for segment in held.segments
@@ -253,7 +254,7 @@ class Desk:
         return found
 
     def close(self, client: int) -> None:
-        """A client's session has ended; nobody is left to be told."""
+        """Stop reporting to a client whose session has ended."""
         for watchers in self._watchers.values():
             if client in watchers:
                 watchers.remove(client)
@@ -277,7 +278,7 @@ def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:
 
 
 def executed_earlier(columns: core.Columns, codes: bytes, root: Entry) -> dict[int, ReplayRow]:
-    """By index, the first outcome of those transactions of a batch that had been executed before."""
+    """Return the first outcome of each transaction in a batch that was executed before, by index."""
     rows: dict[int, ReplayRow] = {}
     if any(code[1] in codes[1::4] for code in _OF_COPIES):
         for index in range(columns.count):

@@ -1,7 +1,7 @@
 """Records, once in each epoch, the proof of the next validator set (``ledger/finality.py``).
 
-The proof needs the state of its time, which is gone one block later. With all these proofs a node can prove its newest
-state from the genesis on, even after it has pruned the blocks in between.
+The proof needs the state at that block, which is discarded one block later. With all these proofs a node can prove its
+newest state from the genesis on, even after it has pruned the blocks in between.
 """
 
 from __future__ import annotations
@@ -35,13 +35,19 @@ class TurnRecorder:
         """The finalisation of the last piece of the chain that a peer has sent."""
 
     def restart_records(self, genesis: Genesis, height: int) -> tuple[TurnRecord, ...]:
-        """Return the placeholders to store with a restart block. A stored validator-set proof stays."""
+        """Return the placeholder validator-set proofs to store with a restart block.
+
+        They do not replace stored proofs.
+        """
         restart = genesis.restart_at(height) if self._is_wanted and genesis.restarts else None
         epochs = () if restart is None else restarted_epochs(restart, genesis)
         return tuple(TurnRecord(epoch, NO_TURN.encode()) for epoch in epochs if epoch > 1)
 
     def records(self, header: Header, before: core.Version) -> tuple[TurnRecord, ...]:
-        """What to store with a block that has just become final. ``before`` is the state after its parent."""
+        """Return the validator-set proofs to store with a newly final block.
+
+        ``before`` is the state after its parent.
+        """
         if not self._is_wanted or header.epoch <= self._epoch:
             return ()
         for certificate in (self._family.newest_finalisation, self.fetched):

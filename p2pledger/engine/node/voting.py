@@ -1,21 +1,22 @@
 """A node's part in Simplex consensus.
 
-A quorum notarises a block; then it is executed, and the next one may stand on it; a second round of votes makes it
-final. So the tip is the newest notarised block, and hardly anything that was executed is ever left again.
+A quorum notarises a block; then it is executed, and the next one may extend it; a second round of votes makes it final.
+So the tip is the newest notarised block, and an executed block is rarely abandoned.
 
-What follows from that:
+Consequences:
 
 * **Pace.** A leader builds when the interval since the last block has passed. Batches leave just before, so that they
-  are checked by then, and travel together with all that came meanwhile. Under steady load a block that would only carry
-  its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
+  are checked by then, and carry all transactions that arrived meanwhile. Under steady load a block that would only
+  carry its parent's roots waits a little longer: the next batch is near, and would otherwise queue for a whole view.
 * **Verdicts** are for the present view: a later verdict can no longer lead to a vote.
 * **A certified block binds everybody.** Voters hold its batches, so they are kept and fetched whatever their maker's
   lane. A node that cannot execute it, or gets another root, disagrees with a quorum, and stops.
 * **Epochs.** Each has validators and an engine of its own. The next engine begins when the last block of the epoch is
-  final and executed here. Blocks may be needed above that one to get it final; they only carry votes, are no part of
-  the chain, and vanish. While a change of the validators waits, blocks are made until its epoch is there.
-* **Restarts** (``primitives/chain/restarts.py``). Below an accepted restart the engine signs nothing and hears no peer.
-  The restart block starts a new engine, which gets only the votes and certificates of its own views from the disk.
+  final and executed here. Blocks may be needed above that one to finalise it. These *closing blocks* only carry votes,
+  and are then dropped. While a validator change is pending, blocks are produced until its epoch begins.
+* **Restarts** (``primitives/chain/restarts.py``). Below an accepted restart the engine signs nothing and ignores its
+  peers. The restart block starts a new engine, which gets only the votes and certificates of its own views from the
+  disk.
 """
 
 from __future__ import annotations
@@ -42,11 +43,14 @@ from p2pledger.primitives.faults import Faults
 __all__ = ["Voting"]
 
 MANY_VALIDATORS: Final = 16
-"""From this many validators on, a node avoids messages to everybody even at the price of latency."""
+"""The number of validators from which a node avoids all-to-all messages, even at the cost of latency."""
 _UNDER_WAY_MS: Final = 6
 """The time allowed for a batch to reach the next leader and be checked; at most half the block interval."""
 _STEADY_MS: Final = 25
-"""The longest time between blocks with batches that counts as steady load, and the pause before an empty block then."""
+"""The longest gap between non-empty blocks that counts as steady load.
+
+Under such load an empty block waits this long.
+"""
 _MOST_CLOSING: Final = 64
 """The most closing blocks that are sent to prove an epoch's last block final."""
 
@@ -150,7 +154,7 @@ class Voting(Family):
 
     @property
     def batch_slot(self) -> int:
-        """Return a number that changes with each view. A node writes to the next leader then anyway."""
+        """Return the view. A node sends to the next leader in each view anyway, so it may send one batch per view."""
         return self.engine.view
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
@@ -191,7 +195,7 @@ class Voting(Family):
     # --- blocks ---------------------------------------------------------------------------------------------------
 
     def came(self, blocks: Sequence[Block], sender: bytes) -> None:
-        """Requested blocks have arrived. A proposal is added after the engine has validated it."""
+        """Add requested blocks to the chain. A proposal is added only after the engine has validated it."""
         self._home.has_news = True
         for block in blocks:
             self._chain.add(block)

@@ -31,7 +31,7 @@ __all__ = [
 
 
 class _Package(ModuleType):
-    """Loads ``serve`` on first use, since most programs only read a node's files."""
+    """Loads ``serve`` on first use, since most processes only read a node's files."""
 
     @property
     def serve(self) -> Any:

@@ -1,7 +1,6 @@
 """The address book of a node on disk: read at the start, written now and then and at the end.
 
-It only makes a start cheaper, so it is not synced to disk, and a damaged one is set aside: the node begins with its
-seeds again.
+The file only speeds up a start, so it is not synced. A damaged one is set aside, and the node starts from its seeds.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _EVERY_S: Final = 60.0
 
 
 class Addresses:
-    """The discovery of one node with its book's file. The secret of a new book comes from the operating system."""
+    """A node's peer discovery, and the file of its address book. A new book gets a random secret."""
 
     def __init__(self, config: ServerConfig, journal: Journal, *, bans: bool) -> None:
         self._path = config.directory / ADDRESSES_FILE

@@ -37,7 +37,7 @@ __all__ = [
 
 
 def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns:
-    """The batch of a digest."""
+    """Scan a stored batch and check its digest. Raises PeerFault if it is missing, malformed or another batch."""
     try:
         columns = core.scan_batch(data or b"", genesis.network_id, limits_of(genesis.parameters))
     except core.MalformedBytes:
@@ -62,7 +62,10 @@ def final_block(store: Store, height: int) -> Block:
 
 
 def highest_start(store: Store) -> int:
-    """The greatest height whose snapshot a start can use. That of the newest block needs its receipts."""
+    """Return the greatest height from whose snapshot the node can start.
+
+    The newest block qualifies only with its receipts.
+    """
     height = store.final_height
     with suppress(DamagedStore):
         if not height or store.receipts(height) is not None:
@@ -109,7 +112,7 @@ def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...]
 def _named_snapshot(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> Snapshot:
-    """The snapshot of a height, if it is whole and claims the root that the proved header above it names."""
+    """Return the snapshot at a height, after checking that it is intact and claims the root in the next, proved header."""
     above = final_block(store, height + 1).header
     if validators is not None:
         headers, certificate = headers_to_certificate(store, height + 1)
@@ -126,7 +129,10 @@ def _named_snapshot(
 
 
 def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
-    """The state in the snapshot of a height, read from the disk. ``validators`` is None where nobody certifies."""
+    """Load and verify the snapshot at a height, and return its state.
+
+    ``validators`` is None for engines without certificates.
+    """
     snapshot = _named_snapshot(store, snapshots, height, validators, lambda: None)
     return import_chunks(snapshot.rows(), root=snapshot.state_root)
 
@@ -134,7 +140,10 @@ def proved_state(store: Store, snapshots: Snapshots, height: int, validators: Va
 def prove_snapshot(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> None:
-    """The same proof without the memory for a state. ``pause`` is called between small steps."""
+    """Verify a snapshot like ``proved_state``, without loading it into memory.
+
+    ``pause`` is called between small steps.
+    """
     snapshot = _named_snapshot(store, snapshots, height, validators, pause)
     for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
         pause()

@@ -1,4 +1,4 @@
-"""The store as a node sees it: the databases, and the records that are on their way there.
+"""A node's read access to its store: the databases, and the records that are still being written to them.
 
 A node must be able to read back a record as soon as it has handed it over. So records stay here until they are durable
 and have been transferred from the record log into the databases. The size of the log bounds their number.
@@ -38,7 +38,8 @@ class StoreArchive:
         self._store = store
         self._pending: dict[tuple[str, Any], tuple[Record, bytes]] = {}
         self._logged: deque[tuple[int, tuple[Record, ...]]] = deque()
-        """Durable groups, each with the value of ``Store.transferred`` from which the store can read it."""
+        """The durable groups, each with the value of ``Store.transferred`` at which it becomes readable in the store.
+        """
 
     def hold(self, records: Iterable[Record]) -> None:
         """Keep records readable while they are being written to disk."""

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Attendance:
-    """The leader slots of one validator, by outcome. ``name`` is the beginning of the key where the node knows none."""
+    """The leader slots of one validator, by outcome. If its name is unknown, ``name`` is a prefix of its key."""
 
     name: str
     key: bytes
@@ -30,13 +30,16 @@ class Attendance:
 
     @classmethod
     def decode(cls, values: Value) -> Attendance:
-        """PeerFault if it is malformed."""
+        """Decode an entry. Raises PeerFault if it is malformed."""
         fields = Fields(values, what="attendance", count=6)
         return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(4)))
 
 
 def attendance_of(node: Node, other_names: Mapping[bytes, str]) -> list[Attendance]:
-    """Return the present validators and every key that was counted, by name. A seat's name wins over another."""
+    """Return the counts of the current validators and all other counted keys, by name.
+
+    Validators' names override ``other_names``.
+    """
     seats, counted = node.validators.members, node.proposal_counts.by_key
     names = {**other_names, **{seat.key: seat.name for seat in (*node.genesis.validators, *seats)}}
     lines = []

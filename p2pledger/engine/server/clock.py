@@ -44,7 +44,7 @@ class Clock:
         self._is_steady = True
 
     def change(self) -> ClockSet | None:
-        """Return the event for the peer, if the machine's clock has been set since the last one."""
+        """Return a ``ClockSet`` event if the machine's clock has been set since the last such event."""
         if not self._is_steady:
             return None
         for _ in range(2):  # The process may have lost the processor between reading the two clocks.

@@ -85,9 +85,9 @@ async def run_by_orders(
     *,
     is_closed: bool = False,
 ) -> None:
-    """Runs a node until ``stop`` is set; the end of ``orders`` sets it. Errors are those of ``serve``, in groups.
+    """Run a node under the commands in ``orders``, until ``stop`` is set or ``orders`` closes.
 
-    ``is_closed``: the node starts only with the order ``open``.
+    With ``is_closed`` the node starts only on the command ``open``. Raises the errors of ``serve``, in groups.
     """
     node = _OrderedNode(config, reporter, stop, orders)
     if is_closed:
@@ -130,7 +130,7 @@ class _OrderedNode:
         """The clock skew with which the server started. Later skews are relative to it."""
         self._unread = bytearray()
         self._deferred: bytearray | None = None
-        """The orders that came while the node repaired its store; None at other times."""
+        """The commands received while the node repairs its store; None at other times."""
 
     async def hear_stop(self) -> None:
         await self._stop.wait()
@@ -204,7 +204,7 @@ class _OrderedNode:
         self._stop.set()
 
     def _take_now(self, orders: trio.lowlevel.FdStream) -> None:
-        """Obey the commands that have arrived. The task that runs ``take`` may get its turn after the driver."""
+        """Execute the commands that have already arrived, since the task in ``take`` may be scheduled after the driver."""
         try:
             self._unread += os.read(orders.fileno(), _PIPE_BYTES)
         except OSError:  # The pipe is empty or closed.

@@ -1,8 +1,8 @@
 """Where commits run: small ones inline while the disk is fast, all others in a thread.
 
 A commit in the thread costs two more wake-ups, each of which waits for a processor and for the GIL, and every vote
-waits for a commit. But a task that waits for the disk does nothing else. So the first commits run in the thread, and
-after a very slow inline commit, or when they are usually slow, twice as many run there as the last time.
+waits for a commit. But an inline commit blocks the event loop. So the first commits run in the thread. After one very
+slow inline commit, or a slow average, commits return to the thread, for twice as many commits as the last time.
 
 Time spent waiting for a processor is not held against the disk. On a crowded machine it is most of a sync's duration,
 and the thread would only add to it.
@@ -44,7 +44,7 @@ class Disk:
         self._now_s = self._unqueued_s if now_s is perf_counter else now_s
         self._schedstat: int | None = None
         self.thread = JobThread("disk")
-        """For the commits that ``commit_inline`` declines."""
+        """The thread for the commits that ``commit_inline`` declines."""
         self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
         self._usual_s = 0.0
         self.at_once = 0
@@ -70,7 +70,7 @@ class Disk:
         return perf_counter() - queued_ns / 1e9
 
     async def run(self, commit: Callable[[], object], size_bytes: int) -> None:
-        """Commit so many bytes, and raise what that raises."""
+        """Run a commit of ``size_bytes``, inline or in the thread, and propagate its error."""
         if not self.commit_inline(commit, size_bytes):
             await self.thread.run(commit)
 

@@ -17,7 +17,10 @@ __all__ = ["DiskUsage", "bytes_on_disk", "usage_of"]
 
 @dataclass(frozen=True, slots=True)
 class DiskUsage:
-    """``kind`` is archive (all blocks), full (all from some height on) or pruned (the newest ``keep_blocks``)."""
+    """A node's retention and disk use.
+
+    ``kind`` is archive (all blocks), full (all from some height on) or pruned (the newest ``keep_blocks``).
+    """
 
     name: str
     kind: str
@@ -41,7 +44,7 @@ def usage_of(directory: Path) -> DiskUsage:
 
 
 def bytes_on_disk(directory: Path) -> dict[str, int]:
-    """By file or folder, as the system counts their blocks. A database includes its logs."""
+    """Return the allocated bytes of each file or folder. A database's figure includes its logs."""
     sizes: Counter[str] = Counter()
     for path in sorted(directory.rglob("*")):
         name = path.relative_to(directory).parts[0].removesuffix("-wal").removesuffix("-shm").removesuffix("-records")

@@ -4,14 +4,15 @@ One task does all the work of a wake-up in one step, a *turn*:
 
 1. It reads every ready socket (``transport/poller.py``) and steps the peer through the frames, until nothing more has
    arrived. A node that had to wait for a processor therefore handles more in each turn.
-2. The peer looks around, once for all of them (``Peer.look_around``). Small ``Compute`` jobs run inline, and their
-   results are stepped in the same turn. Large ones start in threads (``workers.py``) when the turn ends.
+2. The peer computes the effects of its new state, once for all frames (``Peer.look_around``). Small ``Compute`` jobs
+   run inline, and their results are stepped in the same turn. Large ones start in threads (``workers.py``) when the
+   turn ends.
 3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
    for the next vote, or for 50 ms, and no send waits for them.
 4. Each session is written once: before the commit if none of its frames waits for it, otherwise after it.
 
 A fast disk gets small groups inline (``disk.py``). While a commit runs in the thread, turns go on and their records
-gather in the next group. What a send waits for:
+gather in the next group. A send waits as follows:
 
     a vote waits for the disk                       its group
     none waits, but one is just being committed     that group
@@ -20,8 +21,8 @@ gather in the next group. What a send waits for:
 So no vote leaves before it is durable with all that came before it, and under load a commit carries many steps.
 
 Pre-trade checks are answered as soon as they are read, ahead of the other frames, and their answers overtake waiting
-sends (``Send.overtakes``). While they are being asked, all commits and all but the smallest jobs go to threads, and the
-sockets are also read between the steps of a turn.
+sends (``Send.overtakes``). While such checks are arriving, all commits and all but the smallest jobs go to threads, and
+the sockets are also read between the steps of a turn.
 
 No socket is read while more than 8 MiB of frames wait to be stepped, and no frame is stepped while more than 64 MiB of
 records wait to be stored: a slow disk slows the peers down, it does not fill the memory.
@@ -87,7 +88,7 @@ _LATER: Final = Event()
 """The placeholder event of a trace mark that waited for the disk. Its original event no longer matters."""
 _LAZY_S: Final = LAZY_MS / 1_000
 _ABOUT_S: Final = 0.0001
-"""Least change by which the timer is brought forward."""
+"""The smallest amount by which the timer is moved earlier."""
 _TURN_S: Final = 0.005
 """Processor time after which a turn ends, so that its votes leave and other tasks run."""
 _MAX_TURN_S: Final = 0.1
@@ -97,7 +98,7 @@ _CHECKING_S: Final = 5.0
 _READ_EVERY_S: Final = 0.0005
 """Time between two reads within a turn, while checks are expected."""
 _MAX_CHECKS_AHEAD: Final = 8
-"""Most calls of checks that one read lets go first. The others queue, so that a flood cannot starve consensus."""
+"""The maximum number of pre-trade checks that skip the queue per read, so that a flood cannot starve consensus."""
 
 
 class Steps(Protocol):
@@ -121,9 +122,12 @@ class _Group:
     """The sessions to which the effects send."""
     size_bytes: int = 0
     due_s: float = inf
-    """When the group is committed without a vote, by Trio's clock. Set at the end of its first turn."""
+    """When to commit the group if no vote forces it, by Trio's clock.
+
+    It is set at the end of the group's first turn.
+    """
     is_urgent: bool = False
-    """An own vote is among the records."""
+    """Whether the records include one of this node's votes."""
     has_final: bool = False
 
 
@@ -139,10 +143,10 @@ def _do_nothing() -> None:
 class Driver:
     """Runs a peer. Call ``deliver`` from any task, and ``run`` from one, until ``stop``, a ``Halt`` or an error.
 
-    ``commit`` is called in a thread or in the stepping task, one call at a time. ``handed_over`` and ``stored`` are
-    told, in the stepping task, which records have been given to the disk and which have got there. ``after_steps`` is
-    called when a turn is over. ``mark`` is told of each ``Mark`` with the event that brought it about, and of a vote
-    when it leaves; ``dial`` is to call somebody.
+    ``commit`` is called in a thread or in the stepping task, one call at a time. The stepping task calls
+    ``handed_over`` with records when they are queued for the disk, and ``stored`` when they are durable.
+    ``after_steps`` is called when a turn is over. ``mark`` gets each ``Mark`` with the event that caused it, and a
+    vote's mark when the vote is sent. ``dial`` opens a connection.
 
     With a ``poller`` the driver reads the sockets itself: their readers call ``take``. ``flush`` is called with the
     number of a session when the frames that ``send`` has queued for it are to be written.
@@ -198,7 +202,7 @@ class Driver:
         self._next_read_s = inf
         """When to read again between two steps."""
         self._unopened: set[int] = set()
-        """Sessions whose ``SessionOpened`` is still in the inbox: nothing of theirs may go ahead of it."""
+        """The sessions whose ``SessionOpened`` is still in the inbox. Their frames must not overtake it."""
         self._unwritten: dict[int, None] = {}
         """Sessions with queued frames, in the order of their first frames."""
         self._waiting = _Group()
@@ -261,12 +265,15 @@ class Driver:
             self._wake()
 
     def stop(self) -> None:
-        """Step no more; ``run`` returns when everything that was asked for is stored."""
+        """Stop stepping. ``run`` returns once all pending records are stored."""
         self._is_stopping = True
         self._wake()
 
     async def run(self) -> None:
-        """NodeStopped after a Halt, with its code; whatever ``step``, ``commit`` or a job raises, in a group."""
+        """Run until ``stop``.
+
+        Raises NodeStopped after a ``Halt``, and the errors of ``step``, ``commit`` or a job, in a group.
+        """
         given = self._given_poller
         with closing(Poller()) if given is None else nullcontext(given) as self._poller, Disk() as self._disk:
             self._wake = self._poller.wake
@@ -302,9 +309,9 @@ class Driver:
     async def _turn_until_deadline(self) -> None:
         """Take turns until the deadline passes, too many records wait for the disk, or the driver stops.
 
-        One cancel scope serves many turns. The timer and the deadline of lazy records move later in nearly every view,
-        so the scope follows them only when its own deadline has come near: a busy node rarely moves it and does not
-        wake for it, and a node that falls idle wakes once too early.
+        One cancel scope serves many turns. The timer and the commit deadline move later in nearly every view, so the
+        scope's deadline is updated only when it is near. A busy node rarely updates it, and a node that becomes idle
+        wakes once too early.
         """
         armed_s = inf
         with trio.CancelScope() as scope:
@@ -327,7 +334,7 @@ class Driver:
     # --- a turn -----------------------------------------------------------------------------------------------------
 
     def _turn(self) -> None:
-        """Step through everything that has arrived and all that follows from it, unless that takes too long."""
+        """Process all queued events and their consequences, until the turn's time limit."""
         inbox, steps = self._inbox, self.steps
         self._began_s, self._began_cpu_s = perf_counter(), thread_time()
         self._read()

@@ -1,6 +1,6 @@
 """Serves a probe over HTTP: ``/live``, ``/ready``, ``/health`` and ``/metrics``.
 
-The service's own event loop answers, so one that hangs does not look alive. Nothing here tells of accounts or trades.
+The service's own event loop answers, so one that hangs does not look alive. No response contains account or trade data.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _log: Final = logging.getLogger("p2pledger.monitoring")
 
 @asynccontextmanager
 async def serving_probe(address: str, probe: Probe) -> AsyncIterator[None]:
-    """Answer one request a connection while the block runs. InvalidInput ``cannot_listen``.
+    """Serve one request per connection during the ``with`` block. Raises InvalidInput ``cannot_listen``.
 
     Exceptions of the block are not wrapped in groups.
     """

@@ -61,10 +61,10 @@ class Monitor:
         self._stuck: tuple[int, float] | None = None
         """The height and the time at which the node was first seen with unfinished work."""
         self.logged = Counter[str]()
-        """Lines of the log by level."""
+        """The number of log lines, by level."""
 
     def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-        """A line of the node's log."""
+        """Count a log line, and note the events that affect health."""
         self.logged[level] += 1
         if event == "later_vote_known":
             self._may_vote = self._knows_votes = False

@@ -1,8 +1,8 @@
 """Finds peers that hang with their sessions open, which an idle network would not notice.
 
-The node probes its peers every five seconds (``network/freshness.py``). Each beat leaves a mark, and the newest mark
-that is 15 s old is the deadline: a peer that has answered no probe since then is silent. Marks age by the monotonic
-clock, so a jump of the node's clock silences nobody.
+The node probes its peers every five seconds (``network/freshness.py``). A peer is *silent* if it has answered no probe
+since the last heartbeat that is at least 15 s old. That age is measured by the monotonic clock, so a clock jump makes
+no peer look silent.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ BEAT_S: Final = 5.0
 SILENT_S: Final = 15.0
 _RETRY_S: Final = 1.0
 _RECENT_MS: Final = 2_500
-"""A relayed probe makes every node probe. One that was confirmed so recently need not start another wave."""
+"""A node that was confirmed this recently sends no relayed probe, since each one makes every node probe."""
 _RELAYED_PROBES: Final = 4
 """The number of relayed probes. Confirmations travel one hop with each."""
 _HOP_S: Final = 0.2
@@ -30,10 +30,11 @@ _HOP_S: Final = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Silence:
-    """``keys``: the witnesses that have answered no recent probe; None until the node has run for long enough.
+    """The result of a heartbeat.
 
-    ``hung``: those of them whose sessions were open all that time. ``reason``: that of ``Freshness.reason``.
-    ``has_new_session``: a session is younger than the deadline, so ``reason`` may be about to change.
+    ``keys`` are the witnesses that have answered no recent probe, or None until the node has run long enough. ``hung``
+    are the ones whose sessions were open all that time. ``reason`` is from ``Freshness.reason``. ``has_new_session``
+    means that a session opened after the deadline, so ``reason`` may be about to change.
     """
 
     keys: frozenset[bytes] | None = None
@@ -57,7 +58,10 @@ class Heartbeat:
         self._marks: deque[_Mark] = deque()
 
     async def run(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
-        """Until it is cancelled. ``probe`` steps the peer with ``ProbeWanted``; ``now_ms`` is the peer's clock."""
+        """Probe the peers until cancelled.
+
+        ``probe`` steps the peer with ``ProbeWanted``, and ``now_ms`` is the peer's clock.
+        """
         peer, marks, is_failing = self._peer, self._marks, False
         while True:
             await trio.sleep(_RETRY_S if is_failing else BEAT_S)

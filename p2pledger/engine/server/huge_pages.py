@@ -13,7 +13,10 @@ from typing import Final
 
 _HUGE_BYTES: Final = 1 << 21
 _MAX_BYTES: Final = 128 << 20
-"""Enough for the interpreter. The core asks for the huge pages of the state itself (``native/allocator.c``)."""
+"""The most memory moved to huge pages, enough for the interpreter.
+
+The core handles the state's (``native/allocator.c``).
+"""
 _MADV_COLLAPSE: Final = 25
 _SETTING: Final = Path("/sys/kernel/mm/transparent_hugepage/enabled")
 

@@ -1,7 +1,7 @@
 """The log of a node: one JSON object a line, with the time (UTC), the level, the event and its fields.
 
-Events are stable words that programs may match; sentences are for people. The file is turned over at 16 MiB, four old
-ones are kept: a peer that misbehaves for a week must not fill the disk.
+Event names are stable, for scripts to match; sentences are for people. The file is rotated at 16 MiB, and four old ones
+are kept: a peer that misbehaves for a week must not fill the disk.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from p2pledger.primitives.text.parsers import parse_json
 __all__ = ["Journal", "last_sentence"]
 
 _MAX_BYTES: Final = 16 * 1_048_576
-"""Largest log file, before another one is begun."""
+"""The size at which the log file is rotated."""
 _KEPT: Final = 4
 """Earlier log files that are kept."""
 _LEVELS: Final = {
@@ -45,7 +45,7 @@ class _Lines(logging.Formatter):
 
 class _Files(logging.handlers.RotatingFileHandler):
     def emit(self, record: logging.LogRecord) -> None:
-        """Begin a new file if another program has moved the old one away."""
+        """Write a record, to a new file if another process has moved the old one away."""
         if self.stream is not None and not _is_at(self.stream.fileno(), self.baseFilename):
             with suppress(OSError):
                 moved, self.stream = self.stream, self._open()
@@ -74,7 +74,7 @@ class Journal:
         """Callbacks that get every line, whatever its level."""
 
     def write(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...] = ()) -> None:
-        """Fields may not be called time, level or event: the line has those."""
+        """Log an event. The field names time, level and event are reserved."""
         self._logger.log(_LEVELS.get(level, logging.ERROR), "%s", event, extra={"fields": dict(fields)})
         for listener in self.listeners:
             listener(level, event, fields)

@@ -1,4 +1,4 @@
-"""The metrics of a node. Nothing here tells of accounts or trades."""
+"""The metrics of a node. They contain no account or trade data."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _STOP_HELP: Final = "1 while a safety stop keeps the node from starting."
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One moment of a node. ``header`` is that of its newest final block."""
+    """A node's measurements at one time. ``header`` is the newest final block's."""
 
     health: Health
     status: NodeStatus
@@ -150,7 +150,7 @@ def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> st
 
 
 async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
-    """Answers until it is cancelled, one request a connection. InvalidInput ``cannot_listen``."""
+    """Serve the metrics until cancelled, one request per connection. Raises InvalidInput ``cannot_listen``."""
 
     async def check() -> Status:
         return node_status(sample().health)

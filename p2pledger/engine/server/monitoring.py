@@ -48,7 +48,10 @@ def blocked(*faults: str) -> Status:
 
 
 async def ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, str]:
-    """Run these reads of a ledger at once. Return a sentence for each that no current node answers, by its name."""
+    """Run these ledger reads concurrently.
+
+    Return an error sentence, by name, for each read that no current node answers.
+    """
     faults = {name: f"{name}: no node answers" for name in reads}
 
     async def read(name: str) -> None:
@@ -104,7 +107,10 @@ def resident_mib() -> float:
 
 
 class Probe:
-    """The view from outside of the service ``name``. It reports ``starting`` until the service calls ``watch``."""
+    """The status and metrics of the service ``name``, for monitoring.
+
+    It reports ``starting`` until the service calls ``watch``.
+    """
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -115,7 +121,10 @@ class Probe:
         self._measure: Callable[[Metrics], None] = lambda metrics: None
 
     def watch(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
-        """``check`` is cancelled if it is slow. ``measure`` runs after it, and must not block."""
+        """Set the functions for status and metrics.
+
+        ``check`` is cancelled if it is slow. ``measure`` runs after it, and must not block.
+        """
         self._check, self._measure = check, measure
 
     async def status(self) -> Status:

@@ -1,4 +1,4 @@
-"""How many files a node may have open: each session is one."""
+"""The limit on a node's open files. Each session uses one."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NEEDED_FILES: Final = MAX_SESSIONS + MAX_HANDSHAKES + _OWN_FILES
 
 
 def allowed_files() -> tuple[float, float]:
-    """The limit in force and the one up to which a process may raise it; infinity where there is none."""
+    """Return the soft and hard limits on open files; infinity for no limit."""
     soft, hard = (
         float("inf") if limit == resource.RLIM_INFINITY else limit
         for limit in resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -25,7 +25,7 @@ def allowed_files() -> tuple[float, float]:
 
 
 def raise_open_files() -> None:
-    """Raise the limit in force to what a full node needs, as far as this process may."""
+    """Raise the soft limit to ``NEEDED_FILES``, or to the hard limit if that is lower."""
     soft, hard = allowed_files()
     if soft < NEEDED_FILES:
         _, kept = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -33,7 +33,7 @@ _FOLLOWERS_S: Final = 10.0
 
 
 class Attendant:
-    """Gives the peer its ceilings, and answers ``contacts``, ``health``, ``has_called`` and ``attendance`` for it."""
+    """Sets the peer's ceilings, and answers the queries ``contacts``, ``health``, ``has_called`` and ``attendance``."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class Attendant:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
 
     async def start(self, nursery: trio.Nursery, server: RunningServer, probe: Probe | None = None) -> None:
-        """Start the heartbeat, the log of memory and disk, and what the settings ask for.
+        """Start the heartbeat, the log of memory and disk, and the optional services in the configuration.
 
         The owner of ``probe`` serves it. Without one, the attendant opens the metrics address itself.
         """
@@ -133,7 +133,9 @@ class Attendant:
         add_sample(metrics, sample)
 
     async def _watch_followers(self, task_status: trio.TaskStatus[None]) -> None:
-        """Read how far the index and the exports are. A scrape must not make the node's loop wait for their files."""
+        """Poll the heights of the index and the exports, so that a scrape does not block the node's loop on their
+        files.
+        """
         directory = self._config.directory
 
         def read() -> tuple[int | None, int | None]:

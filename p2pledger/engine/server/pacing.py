@@ -18,7 +18,10 @@ _SLEEP_FACTOR: Final = 4
 
 
 class Pacer:
-    """For one job, made and called in its thread. ``check`` is called at each pause, and may raise to end the job."""
+    """Throttles one job; create and call it in the job's thread.
+
+    ``check`` runs at each pause, and may raise to end the job.
+    """
 
     def __init__(
         self,

@@ -1,9 +1,9 @@
 """``python -m p2pledger.server DIRECTORY [--ready-fd N] [--control-fd M [--closed]] [--index]``: one node.
 
-What it tells on the ready descriptor, and takes on the control descriptor: ``control_pipe.py``.
+``control_pipe.py`` describes the reports on the ready descriptor and the commands on the control descriptor.
 
-When the control descriptor ends, whoever started the node is gone, and the node stops: no orphan survives. SIGTERM and
-SIGINT stop it as well. Exit codes: 0 stopped in good order; else that of the error (docs/internals/architecture.md).
+The node stops when the control descriptor closes, so it never outlives its parent. SIGTERM and SIGINT stop it as well.
+The exit code is 0 after a clean stop, and otherwise the error's (docs/internals/architecture.md).
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def _ask_for_death_signal() -> None:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a node; its exit code."""
+    """Run a node, and return its exit code."""
     parser = argparse.ArgumentParser(prog="python -m p2pledger.server", description="Run one node.")
     parser.add_argument("directory", type=Path, help="the node's directory")
     parser.add_argument("--ready-fd", type=int, help="a descriptor to report to, one JSON object a line")

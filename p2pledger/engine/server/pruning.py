@@ -44,11 +44,11 @@ __all__ = ["Pruner", "in_background", "prune_directory"]
 
 _BETWEEN_SLICES_S: Final = 0.005
 _MAX_INDEX_WAITS: Final = 10
-"""Attempts to replace a damaged anchor that wait for an index which stands still: about five minutes."""
+"""How many attempts to replace a damaged anchor wait for a stalled index: about five minutes."""
 
 
 class Pruner:
-    """For one open store. ``pause`` is called between small steps, and may raise to end the work."""
+    """Prunes one open store. ``pause`` is called between small steps, and may raise to end the work."""
 
     def __init__(
         self,
@@ -174,7 +174,7 @@ class Pruner:
             return 0
 
     def rebuild_turns(self) -> None:
-        """Replay an archive's blocks for missing validator-set proofs, which older programs did not record."""
+        """Replay an archive's blocks for missing validator-set proofs, which older releases did not record."""
         store, genesis = self._store, self._genesis
         if self._has_rebuilt or store.first_height > 1 or not store.final_height:
             return
@@ -199,7 +199,10 @@ class Pruner:
 
 
 def prune_directory(directory: Path, keep_blocks: int) -> int:
-    """Prune a stopped node once; how many blocks went. Errors are those of ``Store.open`` and ``Pruner.prune``."""
+    """Prune a stopped node once, and return the number of deleted blocks.
+
+    Raises like ``Store.open`` and ``Pruner.prune``.
+    """
     config, genesis = replace(load_config(directory), keep_blocks=keep_blocks).check(), load_genesis(directory)
     snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     key, name = load_keypair(directory).public_key, "p2pledger node storage prune"
@@ -211,7 +214,7 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
 
 
 async def in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:
-    """Run a job of a ``Pruner`` in a thread and log what came of it. The node goes on in any case."""
+    """Run a ``Pruner`` job in a thread, and log its result. A failure does not stop the node."""
     try:
         if blocks := await trio.to_thread.run_sync(work):
             heights = (("first_height", store.first_height), ("anchor_height", store.anchor_height))

@@ -17,12 +17,11 @@ AGREEING: Final = ("simplex", "poa")
 
 @dataclass(slots=True)
 class Readiness:
-    """Whether this node hears enough others.
+    """Decides whether this node has heard from enough peers.
 
-    Where validators have to agree (simplex, poa) it must hear a quorum of them; elsewhere one other
-    node will do, and none where there is none to be called. With a ``degree`` the others are heard through neighbours:
-    half of ``degree`` will do, or all that there could be. A node counts when a frame of its has been stepped through:
-    the first one tells its height, so before that nobody knows whether this node is behind.
+    Under simplex and poa it needs a quorum of validators. Under other engines it needs one peer, or none if it has none
+    to dial. With a ``degree`` it needs half that many neighbours, or half of all possible ones if they are fewer. A
+    peer counts once its first frame is processed, because that frame reports its height.
     """
 
     genesis: Genesis
@@ -56,7 +55,7 @@ class Readiness:
 
 
 def hears_enough(engine: str, validators: Validators, own_key: bytes, heard: set[bytes], degree: int) -> bool:
-    """The rule of ``Readiness``, for the keys that are heard."""
+    """Apply the rule of ``Readiness`` to the keys of the peers that have reported."""
     if engine not in AGREEING:
         return bool(heard)
     if degree:

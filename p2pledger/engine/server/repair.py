@@ -8,7 +8,7 @@
     validator-set proof     the validators of the epoch before
 
 The functions here are synchronous, and read no clock. They use only queries that earlier releases answer too, except
-``block_parts``, which is asked of a peer that has called its own copy damaged.
+``block_parts``, which goes to a peer that reports its own copy as damaged.
 """
 
 from __future__ import annotations
@@ -70,18 +70,21 @@ class Peers(Protocol):
         ...
 
     def lied(self, name: str, fault: PeerFault) -> None:
-        """A peer's answer has failed its verification."""
+        """Record that a peer's answer failed verification."""
         ...
 
 
 class NoGoodCopy(P2PLedgerError):
-    """No peer has supplied something. ``why`` has the answer of each."""
+    """No peer has supplied a valid copy. ``why`` lists each peer's answer."""
 
     code = "no_good_copy"
 
 
 def _intact(read: Callable[[], _T]) -> _T | None:
-    """None if the rows are damaged, or disagree with the chain. Damaged pages raise: no row can be written there."""
+    """Return the read's result; None if its rows are damaged or contradict the chain.
+
+    Damaged pages raise, since no row can be written there.
+    """
     try:
         return read()
     except (DamagedStore, PeerFault) as error:
@@ -116,7 +119,8 @@ def _certificate_record(data: bytes) -> CertificateRecord:
 
 
 class Repairer:
-    """For one open store, and one thread. ``pause`` is called between the steps of long work, and may raise to end it.
+    """Repairs one open store, from one thread. ``pause`` is called between the steps of long work, and may raise to end
+    it.
 
     Each repair raises NoGoodCopy if a part stays damaged, and DamagedStore if the pages of ``chain.db`` are damaged.
     """
@@ -129,7 +133,7 @@ class Repairer:
         self._start = 0
         """The height of the snapshot that a start will use, once it is verified."""
         self.changes = 0
-        """Rows and files that it has written or dropped."""
+        """The number of rows and files written or dropped."""
 
     def _fetch(self, what: str, fetch: Callable[[_Ask], _T]) -> _T:
         """Return the first answer that ``fetch`` accepts."""
@@ -169,7 +173,10 @@ class Repairer:
     # The parts of a block
 
     def _block(self, height: int) -> Block:
-        """Return a final block, repaired. Where entries are lost, identifiers come from the blocks above."""
+        """Return a final block, repairing it if needed.
+
+        If its entry is lost, its identifier comes from the later blocks.
+        """
         store, top = self._store, height
         while store.final_id(top) is None and top < store.final_height:
             top += 1
@@ -254,7 +261,7 @@ class Repairer:
             self._replace(ReceiptsRecord(height, block.id, codes), height)
 
     def _finalisation(self, block: Block) -> None:
-        """Repair a finalisation. Nodes keep different ones, so drop one that no peer has: a later one implies it."""
+        """Repair a finalisation. Nodes keep different ones, so if no peer has it, drop it: a later one implies it."""
         store, header = self._store, block.header
         if _intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
             return
@@ -293,9 +300,9 @@ class Repairer:
     # At the start
 
     def prepare_start(self) -> None:
-        """Repair all that a start reads: a snapshot, the later blocks and their batches, and what is not final.
+        """Repair the data that a start reads: a snapshot, the later blocks and their batches, and the non-final rows.
 
-        Where one of those blocks has no good copy, or no snapshot is left, a peer's snapshot takes the place.
+        Where one of those blocks has no good copy, or no snapshot is left, a peer's snapshot is used instead.
         """
         store = self._store
         start = self._start = self._start or self._usable_snapshot()

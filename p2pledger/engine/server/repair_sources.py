@@ -28,7 +28,10 @@ _LONG_REST_S: Final = 30.0
 
 
 class Sources:
-    """``Peers`` for a thread that runs inside ``opened``. ``addresses`` returns the peers by key."""
+    """The implementation of ``Peers``, for a thread that runs inside ``opened``.
+
+    ``addresses`` returns the peers by key.
+    """
 
     def __init__(self, config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal) -> None:
         self._config, self._genesis, self._keypair, self._journal = config, genesis, keypair, journal
@@ -36,14 +39,14 @@ class Sources:
         self._places: dict[str, Place] = {}
         self._clients: dict[str, tuple[NodeQueries, trio.CancelScope]] = {}
         self._failures: dict[str, tuple[str, float]] = {}
-        """Why a peer has failed, and until when it rests."""
+        """By peer, the reason for its failure and the time until which it is skipped."""
         self._credit_s: dict[str, float] = {}
         """How much longer a peer may keep a snapshot's download waiting."""
         self._nursery: trio.Nursery
 
     @asynccontextmanager
     async def opened(self) -> AsyncIterator[None]:
-        """Errors of the body are not wrapped in a group."""
+        """Allow sessions with peers during the ``with`` block. Its errors are not wrapped in a group."""
         self._clients, self._credit_s, failure = {}, {}, None
         async with trio.open_nursery() as self._nursery:
             try:
@@ -55,7 +58,7 @@ class Sources:
             raise failure
 
     def names(self) -> list[str]:
-        """Return the peers' names, with those that have failed last."""
+        """Return the peers' names, with the failed peers at the end."""
         own = self._keypair.public_key
         places = [Place(*address, key) for key, address in self.addresses().items() if key != own]
         places += [Place(*seed) for seed in self._config.seeds or ()]

@@ -15,7 +15,7 @@ _MEMORY_FILES: Final = {
 }
 """By version of control groups: the files of limit and use, and the lines of memory.stat that count caches."""
 _QUOTA_FILES: Final = {2: ("cpu.max",), 1: ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
-"""Together they hold the processor time that a group may use in a period, and that period."""
+"""By cgroup version, the files that hold the CPU quota and its period."""
 _CACHE_SHARE: Final = 64
 
 

@@ -30,10 +30,11 @@ _IDLE_S: Final = 30.0
 
 
 class RetainingArchive(StoreArchive, Retention):
-    """A snapshot that somebody downloads stays open, so the download survives when a newer one replaces the file.
+    """The server's archive, with retention. A snapshot stays open during a download, so replacing its file does no
+    harm.
 
-    Damage is told to ``report``, by its kind and its height, epoch or digest. Where absence would be a wrong answer the
-    read raises ``Damaged``, and otherwise it returns None.
+    ``report`` gets the kind of any damage and its height, epoch or digest. A damaged read raises ``Damaged`` if None
+    would be a wrong answer, and otherwise returns None.
     """
 
     keeps_turns = True
@@ -121,7 +122,10 @@ class RetainingArchive(StoreArchive, Retention):
         return (blocks[::-1], certificate.data) if wanted == last.id else self._closing_in_turn(header)
 
     def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
-        """Closing blocks get deleted, but they are empty, and a validator-set proof keeps the headers that it needs."""
+        """Rebuild an epoch's closing blocks from the headers in its validator-set proof.
+
+        They are deleted, but were empty.
+        """
         data = self.turn(last.epoch + 1)
         if data is None:
             return None
@@ -151,7 +155,7 @@ class RetainingArchive(StoreArchive, Retention):
         return None
 
     def close_snapshots(self, idle_s: float = _IDLE_S) -> None:
-        """Close those that nobody has read for so long."""
+        """Close the snapshots that have not been read for ``idle_s``."""
         with self._reading:
             for height, (_, read_s) in list(self._open.items()):
                 if monotonic() - read_s >= idle_s:

@@ -51,7 +51,7 @@ class RulesProposal:
         return replace(self, approvals=approved_by(keypair, message, self.approvals))
 
     def operation(self) -> ActivateRules:
-        """InvalidInput if nobody has approved."""
+        """Return the activating operation. Raises InvalidInput if the proposal has no approvals."""
         if not self.approvals:
             raise InvalidInput(
                 "nobody has approved this proposal", hint="p2pledger network rules approve", code="usage"
@@ -59,7 +59,7 @@ class RulesProposal:
         return ActivateRules(self.version, self.epoch, self.approvals)
 
     def save(self, path: Path, *, fresh: bool = False) -> None:
-        """Writes the file; InvalidInput if it is there already and must be ``fresh``."""
+        """Write the file. With ``fresh``, raise InvalidInput if it exists."""
         values = {
             "schema": _SCHEMA,
             "network": self.network_id.hex(),
@@ -71,7 +71,7 @@ class RulesProposal:
 
     @staticmethod
     def load(path: Path) -> RulesProposal:
-        """BadConfiguration for a file that is no proposal."""
+        """Read a proposal. Raises BadConfiguration if the file is not one."""
 
         def make(values: Any) -> RulesProposal:
             version = number_within(values["version"], "the rules version", 1, 2**32 - 1)

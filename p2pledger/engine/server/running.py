@@ -81,7 +81,7 @@ class Stats:
 class Standing:
     """The newest final block of a node, by its height and hash in hexadecimal.
 
-    ``at_rest``: it knows of no transaction that is not final, and of nothing else that would need a block now.
+    ``at_rest`` means that all known transactions are final, and no block is needed now.
     """
 
     height: int
@@ -90,10 +90,10 @@ class Standing:
 
 
 class RunningServer:
-    """A node that listens. ``port`` is the real one; ``wait_ready`` returns when it is connected and caught up.
+    """A node that listens. ``port`` is the bound port; ``wait_ready`` returns when it is connected and caught up.
 
-    ``votes``: it may take part in consensus from the genesis on, and knows what it voted. A node that lost its vote log
-    only observes. ``may_vote``: it votes whenever it has a seat, also one that it gets later.
+    ``votes`` is true if the genesis lets it take part in consensus and its vote log is intact. A node that lost its
+    vote log only observes. ``may_vote`` is true if it votes whenever it is a validator, even if it becomes one later.
     """
 
     health: Callable[[], Health]
@@ -122,7 +122,7 @@ class RunningServer:
         self._ready = ready
 
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
-        """Where the other nodes are now, by node key."""
+        """Replace the other nodes' addresses, by node key."""
         self.peer_addresses = addresses
         self._sessions.set_peers(addresses)
 
@@ -146,7 +146,7 @@ class RunningServer:
         self._driver.fire_timer()
 
     def before_frames(self, call: Callable[[], None]) -> None:
-        """Make this call whenever frames have arrived, before the node handles them."""
+        """Register a function to be called whenever frames have arrived, before the node handles them."""
         self._driver.before_frames = call
 
     async def probe(self) -> None:
@@ -162,12 +162,12 @@ class RunningServer:
         return self._clock.now_ms()
 
     async def wait_ready(self) -> int:
-        """The final height at which it is connected to a quorum and has caught up with it."""
+        """Wait until the node is connected to a quorum and has caught up, and return its final height."""
         await self._ready.wait()
         return self._peer.final_height
 
     def stop(self) -> None:
-        """Stop in good order: store what was asked for, send what is queued, hang up. ``serve`` then returns."""
+        """Stop cleanly: store the pending records, send the queued frames and disconnect. ``serve`` then returns."""
         self._driver.stop()
 
     def standing(self) -> Standing:

@@ -19,7 +19,7 @@ STOP_FILE: Final = "safety_stop"
 ENDED_FILE: Final = "ended_chain"
 """The hash of the newest genesis under which this node must not run."""
 _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
-"""Other stops recur at each start for as long as their cause lasts."""
+"""The stops that are recorded on disk. Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
 STOP_HINT: Final = (
     "Find the cause (see 'p2pledger docs forks'). "
@@ -58,12 +58,15 @@ def clear_stop(directory: Path) -> None:
 
 
 def end_chain(directory: Path, genesis: Genesis) -> None:
-    """Keep the node from running until its genesis has a further restart. The caller holds the directory."""
+    """Prevent the node from running until its genesis has another restart. The caller holds the directory's lock."""
     write_durably(directory / ENDED_FILE, genesis.hash)
 
 
 def require_not_ended(directory: Path, genesis: Genesis) -> None:
-    """Raise BadConfiguration ``restart_pending``. The caller holds the directory."""
+    """Raise BadConfiguration ``restart_pending`` if ``end_chain`` applies to this genesis.
+
+    The caller holds the directory's lock.
+    """
     path = directory / ENDED_FILE
     if path.exists() and path.read_bytes() not in genesis.hashes[:-1]:
         raise BadConfiguration(
@@ -77,7 +80,8 @@ def require_not_ended(directory: Path, genesis: Genesis) -> None:
 
 
 def require_no_stop(directory: Path) -> None:
-    """Raise BadConfiguration ``safety_stop``, whose exit code service managers do not restart.
+    """Raise BadConfiguration ``safety_stop`` if a stop is recorded. Service managers do not restart after its exit
+    code.
 
     An operator who has deleted the block log has abandoned the disputed chain, which clears the stop too.
     """

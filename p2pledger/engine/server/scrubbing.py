@@ -5,9 +5,9 @@ It compares each row with its checksum and with the hashes that the chain has of
 stores (``anchor.py``). It checks no signatures and executes nothing. A pass begins shortly after the start, and again
 six hours after the last one ended. Damage that a reader reports is checked at once.
 
-The work runs in a thread, with a connection of its own, and rests so that it takes 2 % of the elapsed time. That
-includes its waits for the disk, so a slow disk is read more slowly. Damage is repaired where it is met, so nothing
-queues but the bounded reports. What cannot be repaired is a *finding*, and is tried again at least every minute.
+The work runs in a thread, with a connection of its own, and sleeps so that it takes 2 % of the elapsed time. That
+includes its waits for the disk, so a slow disk is read more slowly. Damage is repaired as soon as it is found, so only
+the bounded reports queue. Damage that cannot be repaired is a *finding*, and is retried at least every minute.
 ``scrub.json`` keeps the position and the findings across restarts.
 """
 
@@ -50,7 +50,7 @@ _AFTER_UNLISTED_S: Final = 600.0
 _FIRST_RETRY_S: Final = 1.0
 _RECHECK_S: Final = 60.0
 _LOOK_S: Final = 1.0
-"""Time between two looks for the reports of other threads and processes."""
+"""The interval between polls for damage reports from other threads and processes."""
 _SLICE_S: Final = 0.001
 """The working time between two pauses. The node's loop may have to wait this long for the GIL."""
 _REST_FACTOR: Final = 49
@@ -63,8 +63,9 @@ _Item: TypeAlias = tuple[str, int | bytes]
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """``kind`` is ``block`` (with its batches, receipts and certificate), ``snapshot``, ``turn`` (the validator-set
-    proof of the epoch ``height``), ``batch`` (by its ``digest``, where a reader did not know the block) or ``file``.
+    """One damaged item. ``kind`` is ``block`` (with its batches, receipts and certificate), ``snapshot``, ``turn`` (the
+    validator-set proof of the epoch ``height``), ``batch`` (by its ``digest``, where a reader did not know the block)
+    or ``file``.
     """
 
     kind: str
@@ -83,9 +84,10 @@ class Damage:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """``next_height`` is 0 between passes. ``passed_s`` is the Unix time at which the last one ended, 0 if none has.
+    """The scrubber's saved progress.
 
-    ``repaired`` counts all damage that has gone since the file was made.
+    ``next_height`` is 0 between passes. ``passed_s`` is the Unix time at which the last pass ended, or 0. ``repaired``
+    counts the damaged items resolved since the file was created.
     """
 
     next_height: int = 0
@@ -95,7 +97,7 @@ class Progress:
 
     @classmethod
     def load(cls, directory: Path) -> Progress:
-        """A missing or unreadable file means that the check starts anew."""
+        """Load the saved progress. If the file is missing or unreadable, the check starts from the beginning."""
         try:
             found = parse_json(read_bounded(directory / SCRUB_FILE))
             findings = tuple(map(_damage_of, found["findings"][:_MAX_FINDINGS]))
@@ -118,7 +120,7 @@ def _natural(value: object) -> int:
 
 
 class Throttle:
-    """Call it between small steps: it rests 49 times as long as they took."""
+    """Call it between small steps. It sleeps 49 times as long as they took."""
 
     def __init__(self, sleep: Callable[[float], None], clock_s: Callable[[], float] = time.monotonic) -> None:
         self._sleep, self._clock_s = sleep, clock_s
@@ -131,14 +133,14 @@ class Throttle:
             self.restart()
 
     def restart(self) -> None:
-        """The time since the last rest does not count as work."""
+        """Exclude the time since the last sleep from the work time."""
         self._resumed_s = self._clock_s()
 
 
 class Scrubber:
-    """For one open store. ``progress`` is replaced as a whole, so any thread may read it.
+    """Checks and repairs one open store. ``progress`` is replaced as a whole, so any thread may read it.
 
-    Without ``sources`` it only finds damage. ``replace_snapshot`` is told the height of a damaged snapshot.
+    Without ``sources`` it only finds damage. ``replace_snapshot`` is called with the height of a damaged snapshot.
     """
 
     def __init__(
@@ -167,9 +169,9 @@ class Scrubber:
         self._after_repair: Callable[[], None] = lambda: None
 
     def report(self, kind: str, item: int | bytes) -> None:
-        """Have something checked soon: by its height or epoch, a batch by its digest, a block also by its identifier.
+        """Request a prompt check of an item, named by its height, epoch, batch digest or block identifier.
 
-        Any thread may call. A report that finds no room is dropped, and made again by the next read.
+        It is thread-safe. If the queue is full the report is dropped, and the next failed read repeats it.
         """
         if len(self._reports) < _MAX_REPORTS:
             self._reports[kind, item] = None
@@ -180,7 +182,7 @@ class Scrubber:
         self._woken.set()
 
     async def run(self, journal: Journal) -> None:
-        """Until it is cancelled. No error of the store ends the node here."""
+        """Scrub until cancelled. Errors of the store do not stop the node here."""
         own_thread = trio.CapacityLimiter(1)
         self._log = lambda level, event, fields: trio.from_thread.run_sync(journal.write, level, event, fields)
 
@@ -227,7 +229,7 @@ class Scrubber:
             await self._wait(max(0.0, min(due_s - trio.current_time(), _LOOK_S)))
 
     async def _wait(self, duration_s: float) -> None:
-        """Sleep until there is a report, at most so long."""
+        """Sleep for ``duration_s``, or until a report arrives."""
         with trio.move_on_after(duration_s):
             await self._woken.wait()
         if self._woken.is_set():
@@ -410,7 +412,7 @@ def _sound_block(reader: Store, height: int) -> Block:
 
 
 def _block_above(reader: Store, height: int) -> Block | None:
-    """None if there is none, or if it is damaged: that is reported under its own height."""
+    """Return the next block; None if it is missing or damaged. Such damage is reported under its own height."""
     try:
         return _sound_block(reader, height + 1)
     except P2PLedgerError:

@@ -1,8 +1,8 @@
 """Runs one node from its directory: the store, snapshots, sockets and clock around one ``Peer``.
 
-``serve`` opens the log of the node, then everything else, lets it run, and closes in the opposite order: the log tells
-how it ended. ``opened_node`` has the start and the end of all but the sockets, and ``OpenNode.run`` those of the
-sockets. The simulator runs the former too, with ``start_storage_tasks`` and ``start_due_snapshot``.
+``serve`` opens the node's log first and closes it last, so the log shows how the node ended. ``OpenNode.run`` opens and
+closes the sockets, and ``opened_node`` everything else. The simulator also uses ``opened_node``, with
+``start_storage_tasks`` and ``start_due_snapshot``.
 """
 
 from __future__ import annotations
@@ -112,10 +112,10 @@ async def serve(
 ) -> None:
     """Run a node until ``RunningServer.stop``, which ``task_status`` hands out as soon as it listens.
 
-    NodeStopped when it cannot keep its promises any more; BadConfiguration, DirectoryInUse and other errors of the
-    store when it cannot start. They are written to the log of the node as well. ``echo`` is told each line of it.
-    ``application`` is by default the securities market. ``awaits_peers``: its peers will be written to its
-    configuration after it listens, so a start that needs a repair waits for them. ``probe`` gets its status.
+    Raises NodeStopped if it cannot continue safely, and BadConfiguration, DirectoryInUse and other errors of the store
+    when it cannot start. They are written to the log of the node as well. ``echo`` gets each log line. ``application``
+    is by default the securities market. Set ``awaits_peers`` if the peers are added to the configuration only after the
+    node listens. A start that needs a repair then waits for them. ``probe`` gets its status.
     """
     log = config.directory / LOG_FILE
     try:
@@ -183,7 +183,7 @@ class OpenNode:
     signer: WatchedSigner | None
 
     async def run(self, poller: Poller, probe: Probe, task_status: trio.TaskStatus[RunningServer]) -> None:
-        """Listens, and steps the peer until somebody stops it or it has to stop; then hangs up."""
+        """Listen, and step the peer until the node is stopped or halts. Then close the sessions."""
         journal, genesis, peer, tracer = self.journal, self.genesis, self.peer, self.tracer
         readiness, ready = Readiness(genesis, self.keypair.public_key, self._is_alone, self.config.degree), trio.Event()
         nursery: trio.Nursery
@@ -323,7 +323,7 @@ class OpenNode:
             nursery.start_soon(self._prune_after_start)
 
     def start_due_snapshot(self, nursery: trio.Nursery) -> None:
-        """Call it after the peer's steps."""
+        """Start writing a snapshot if one is due. Call it after the peer's steps."""
         if self.snapshots.is_due(self.peer):
             nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._stored)
 
@@ -369,7 +369,7 @@ class OpenNode:
 
     @property
     def _may_produce(self) -> bool:
-        """Whether the genesis lets this node take part: by a seat, by a stake, or by work where anybody may."""
+        """Whether the genesis lets this node produce blocks: as a validator, a staker, or a miner in a public network."""
         if self.config.read_only:
             return False
         key, genesis = self.keypair.public_key, self.genesis
@@ -379,7 +379,7 @@ class OpenNode:
 
     @property
     def _is_alone(self) -> bool:
-        """Whether it is the only validator, and nobody is to be called."""
+        """Whether this node is the only validator, and has no peers or seeds to dial."""
         is_only = len(self.genesis.validators) == 1
         is_called = bool(self.config.peers or self.config.seeds)
         return is_only and not is_called and self.genesis.validator_set.signer_of(self.keypair.public_key) == 0
@@ -396,7 +396,7 @@ async def opened_node(
     awaits_peers: bool = False,
     probe: Probe | None = None,
 ) -> AsyncIterator[OpenNode]:
-    """The node of a directory, with everything that was final when it last ended. Damage is repaired on the way."""
+    """Open the node in a directory, and restore its final state. Damage is repaired on the way."""
     opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers, probe)
     async with AsyncExitStack() as stack:
         try:

@@ -1,4 +1,4 @@
-"""The modelled links of a node to the others, where a manifest says what lies between them."""
+"""The modelled links from a node to the others, as described by a network manifest."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ __all__ = ["Shaper"]
 
 
 class Shaper:
-    """The links of a node to others, by their names in the genesis or its contacts, else by those that they tell."""
+    """A node's modelled links.
+
+    Peers are matched by their names in the genesis or the contacts, else by the names that they report.
+    """
 
     def __init__(self, topology: Topology | None, genesis: Genesis, name: str, later: Iterable[Contact] = ()) -> None:
         self.is_needed = topology is not None

@@ -108,7 +108,7 @@ class WatchedSigner(Keypair):
                     returned()
 
     async def _test(self) -> bool:
-        """Return whether the signer signs in time. Only a test that began during an absence ends it."""
+        """Return whether the signer signs in time. An absence ends only with a test that began during it."""
         was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
         try:
             if was_away:  # Starting the program and logging in may take longer.
@@ -144,7 +144,7 @@ class WatchedSigner(Keypair):
 
 
 def _in_time(sign: Callable[[], bytes]) -> bytes:
-    """Sign in a thread, because ending or starting a program can block too. A late signature is discarded."""
+    """Sign in a thread, because ending or starting the signer's process can block too. A late signature is discarded."""
     result = Future[bytes]()
 
     def run() -> None:

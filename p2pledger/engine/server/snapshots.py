@@ -1,9 +1,9 @@
 """Snapshots of the newest final state: written now and then, and read at the start instead of executing everything.
 
-A snapshot costs in proportion to the state, and saves a restart the work since the last one. The processor time of the
-node bounds that work, whatever the blocks held. So a snapshot is due after ``every`` heights or 30 s of processor time,
-but that of a large state only when the node has also used 20 times what the last one cost. Snapshots then take 5 % of
-its work at most, and a restart replays in proportion to the state. A random stretch keeps validators apart.
+A snapshot costs in proportion to the state, and saves a restart the work since the last one. The node's CPU time is an
+upper bound on that work. So a snapshot is due after ``every`` heights or 30 s of CPU time. For a large state, the node
+must also have used 20 times the CPU time of the last snapshot. Snapshots then take 5 % of its work at most, and a
+restart replays in proportion to the state. A random delay keeps validators from writing at the same time.
 """
 
 from __future__ import annotations
@@ -46,19 +46,19 @@ class Schedule:
 
     cpu_s: Callable[[], float] = time.process_time
     since_s: float = 0.0
-    """``cpu_s`` when the work began that a restart would repeat."""
+    """The value of ``cpu_s`` at the last snapshot. A restart would repeat the work since then."""
     min_work_s: float = 0.0
     stretch: float = 1.0
 
     def is_due(self, heights: int, every: int) -> bool:
-        """``heights`` have become final since the last snapshot."""
+        """Return whether a snapshot is due. ``heights`` is the number of blocks finalised since the last one."""
         if heights <= 0:
             return False
         work_s = (self.cpu_s() - self.since_s) / self.stretch
         return work_s >= self.min_work_s and (heights >= every * self.stretch or work_s >= _MAX_WORK_S)
 
     def written(self, state_bytes: int, cost_s: float) -> None:
-        """A snapshot has ended, or failed, after ``cost_s`` of processor time."""
+        """Record that a snapshot has finished or failed, after ``cost_s`` of CPU time."""
         self.since_s += cost_s
         self.min_work_s = 0.0 if state_bytes <= _SMALL_BYTES else _WORK_PER_COST * cost_s
         self.spread(state_bytes)
@@ -79,7 +79,7 @@ class SnapshotWriter:
     is_writing: bool = False
     schedule: Schedule = field(default_factory=lambda: Schedule(since_s=time.process_time()))
     is_wanted: bool = False
-    """A damaged snapshot is to be replaced. The limit on the cost of snapshots still holds."""
+    """Whether a damaged snapshot must be replaced. The limit on the cost of snapshots still applies."""
 
     @classmethod
     def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
@@ -103,7 +103,10 @@ class SnapshotWriter:
         afterwards: Callable[[], Awaitable[None]] | None = None,
         stored: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
-        """``stored`` waits until ``chain.db`` has a height. No snapshot is written or removed during ``afterwards``."""
+        """Write a snapshot of the final state, unless one is being written.
+
+        ``stored`` waits until ``chain.db`` has a height. No snapshot is written or removed during ``afterwards``.
+        """
         if self.is_writing:
             return
         self.is_writing, self.is_wanted = True, False
@@ -125,7 +128,7 @@ class SnapshotWriter:
         self.is_writing = False
 
     def _export(self, height: int, block_id: bytes, held: list[core.Version]) -> float:
-        """Return the processor time that it took. A node that stops abandons a large snapshot."""
+        """Write the snapshot, and return the CPU time used. A stopping node abandons a large snapshot."""
         began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
         try:
             chunks = paced(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))

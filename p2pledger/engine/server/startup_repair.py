@@ -1,6 +1,6 @@
-"""Repairs what a start needs, before the node exists. It waits until some peer has a good copy.
+"""Repairs the data that a node needs in order to start. It waits until some peer has a good copy.
 
-Validators that start together may each lack another block. So meanwhile each listens on its port, and answers the
+Validators that start together may each lack a different block. So meanwhile each listens on its port, and answers the
 others' queries for blocks and batches. Without a state it cannot tell who else may read them, and admits nobody else.
 """
 
@@ -125,7 +125,7 @@ async def serve_stored(
     is_trusted: Callable[[bytes], bool],
     listening: Callable[[int], None],
 ) -> None:
-    """Answer the queries of trusted keys until it is cancelled. ``listening`` is told the port."""
+    """Answer the queries of trusted keys until cancelled. ``listening`` is called with the port."""
 
     def admit(identity: Identity) -> tuple[str, str] | None:
         if identity.role == CLIENT and is_trusted(identity.node_key):
@@ -151,7 +151,10 @@ async def serve_stored(
 
 
 def stored_answer(store: Store, query: Query) -> Answer:
-    """Answer ``batch`` and ``block_parts`` from the store. ``block`` gets the code that makes a peer ask for parts."""
+    """Answer the queries ``batch`` and ``block_parts`` from the store.
+
+    Refuse ``block`` as damaged, so that the peer asks for the parts.
+    """
 
     def part(read: Callable[[], bytes | None]) -> bytes:
         with suppress(NodeStopped):

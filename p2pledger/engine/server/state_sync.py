@@ -49,7 +49,7 @@ _PAUSE_S: Final = 1.0
 _TELL_EVERY_S: Final = 10.0
 _LEAST_BYTES_PER_S: Final = 65_536
 _FRAME_BYTES: Final = 12
-"""What a chunk takes in the file beside its bytes: its length and its checksum."""
+"""The overhead of a chunk in the file: its length and checksum."""
 _MIB: Final = 1_048_576
 _NOT_ADMITTED: Final = "stranger"
 _PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
@@ -58,7 +58,7 @@ _PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pru
 
 @dataclass(slots=True)
 class _Source:
-    """A peer, what it offers, and why it has not helped. ``first_height`` is 0 until it has answered."""
+    """A peer, its snapshot offers, and the cause of its last failure. ``first_height`` is 0 until it has answered."""
 
     place: Place
     name: str
@@ -104,7 +104,10 @@ class StateSync:
         self._told_s = -float("inf")
 
     async def run(self) -> None:
-        """NodeStopped ``blocks_pruned`` if the peers have neither a usable snapshot nor the first blocks."""
+        """Fetch a snapshot.
+
+        Raises NodeStopped ``blocks_pruned`` if the peers have neither a usable one nor the first blocks.
+        """
         if self._genesis.engine != "simplex":
             return self._fall_back(f"under {self._genesis.engine} nobody certifies a state root")
         chain, sources = ValidatorChain(self._genesis), self._sources
@@ -224,7 +227,7 @@ class StateSync:
         await trio.to_thread.run_sync(write)
 
     async def _block_below(self, client: NodeQueries, above: Header) -> list[Record]:
-        """The snapshot's own block. A start needs its batches and receipts for the receipts root."""
+        """Fetch the records of the snapshot's block. A start needs its batches and receipts for the receipts root."""
         answer = await in_time(client.block(above.height - 1))
         block = Block.decode(answer.block)
         if block.id != above.parent or block.seal:

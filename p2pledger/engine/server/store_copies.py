@@ -46,7 +46,7 @@ def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[by
 
 @contextmanager
 def at_rest(folder: Path, name: str) -> Iterator[Path]:
-    """Yield a node's directory for ``Store.read``: itself, or a temporary copy while another process has it."""
+    """Yield a directory for ``Store.read``: the node's own, or a temporary copy if another process has it locked."""
     with ExitStack() as stack:
         try:
             with translated(str(folder)):

@@ -1,7 +1,7 @@
 """Wakes a node's index when ``chain.db`` gets final blocks, and stores them at once while a reader waits.
 
-Left alone, a final block waits up to 50 ms for the next vote, and up to 200 ms for the next transfer. That saves syncs.
-The index asks for each exception separately, so its own pace bounds the extra syncs.
+Normally a final block waits up to 50 ms for the next vote, and up to 200 ms for the next transfer. That saves syncs.
+The index requests each early write separately, so its own pace bounds the extra syncs.
 """
 
 from __future__ import annotations

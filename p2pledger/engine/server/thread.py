@@ -1,8 +1,8 @@
 """A dedicated worker thread for one task: a cheaper ``trio.to_thread`` for frequent jobs.
 
-A way there and back costs about 40 us of processor time instead of 90 (docs/internals/decisions.md, "How records reach
-the disk"), and the thread is woken at once. Like there a job is never abandoned: whoever is cancelled waits for its
-end. A caller with a cheaper way to be woken than Trio's uses ``start`` and ``finish`` instead of ``run``.
+A round trip costs about 40 us of processor time instead of 90 (docs/internals/decisions.md, "How records reach the
+disk"), and the thread is woken at once. As with Trio, a job is never abandoned: a cancelled caller waits for it to end.
+A caller with a cheaper way to be woken than Trio's uses ``start`` and ``finish`` instead of ``run``.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class JobThread:
         self._error: BaseException | None = None
         self._is_busy = False
         self.is_done = False
-        """The job has ended, and ``finish`` has not been called yet."""
+        """Whether the job has ended, and ``finish`` has not been called yet."""
         # A daemon, as Trio's own are: a process that is told to die does not wait for a disk that hangs.
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()

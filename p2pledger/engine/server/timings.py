@@ -1,10 +1,10 @@
-"""When this node accepted each block, saw a quorum for it and knew it final, by its own clock (docs/start/explorer.md).
+"""Records when this node accepted, notarised and finalised each block, by its own clock (docs/start/explorer.md).
 
-A node with an index notes these times for the explorer. They are observations and no part of the ledger, so nothing
-waits for them and a disk that refuses them stops nothing. The file is a ring with one slot for each height: it never
-grows beyond 16 MiB. A slot names its block, so the slot of an overwritten height or of another chain is not believed.
+A node with an index records these times for the explorer. They are not part of the ledger, so nothing waits for them,
+and write errors are ignored. The file is a ring of at most 16 MiB, with one slot per height. Each slot names its block,
+so a slot from another height or chain is ignored.
 
-It costs a node one small write for each final block, and nothing for a transaction.
+The cost is one small write per final block, and nothing per transaction.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["TIMINGS_FILE", "Timing", "TimingsWriter", "read_timing"]
 TIMINGS_FILE: Final = "timings.bin"
 _FORMAT: Final = 1
 _BATCHES: Final = 12
-"""The first batches of a block whose times are kept."""
+"""The number of batches per block whose times are kept."""
 _SLOT: Final = struct.Struct(f">B7s{3 + _BATCHES}Q")
 _SLOTS: Final = 131_072
 _MOST_OPEN: Final = 4_096
@@ -36,7 +36,10 @@ _V = TypeVar("_V")
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Milliseconds since 1970; 0 for a step that this node did not see. ``batches_ms``: when it held each batch."""
+    """A block's times in Unix milliseconds; 0 for a step that this node did not see.
+
+    ``batches_ms`` has each batch's arrival.
+    """
 
     accepted_ms: int = 0
     notarised_ms: int = 0
@@ -45,7 +48,7 @@ class Timing:
 
 
 class TimingsWriter:
-    """Reads the times off the records that a node hands to its disk."""
+    """Records block times as the node passes the corresponding records to its disk."""
 
     def __init__(self, directory: Path, now_ms: Callable[[], int]) -> None:
         self._path, self._now_ms = directory / TIMINGS_FILE, now_ms

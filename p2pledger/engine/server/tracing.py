@@ -17,7 +17,7 @@ __all__ = ["TRACE_FILE", "Tracer", "clock_us", "read_trace"]
 
 TRACE_FILE: Final = "trace.csv"
 _LIMIT_BYTES: Final = 256 * 1_048_576
-"""Largest trace."""
+"""The size limit of a trace file."""
 _BUFFER_BYTES: Final = 262_144
 
 
@@ -27,10 +27,10 @@ def clock_us() -> int:
 
 
 class Tracer:
-    """Notes marks. Lines are written some thousands at a time: those of a process that is killed may be missing."""
+    """Writes trace marks. Thousands of lines are buffered, so a killed process may lose its last ones."""
 
     def __init__(self, path: Path, name: str, key: bytes, *, limit_bytes: int = _LIMIT_BYTES) -> None:
-        """OSError if the file cannot be written. A trace that is there goes on, after its last whole line."""
+        """Open the file, or raise OSError. An existing trace is continued after its last complete line."""
         self._file = path.open("a+", encoding="ascii", buffering=_BUFFER_BYTES)
         size_bytes = self._file.seek(0, os.SEEK_END)
         if size_bytes:

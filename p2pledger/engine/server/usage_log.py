@@ -24,7 +24,7 @@ _EVERY_S: Final = 3_600.0
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """The node reports its own memory, since its control group may not be that of whoever asks."""
+    """One ``usage`` line. The node reports its own memory, since the reader may be in another control group."""
 
     state_bytes: int
     memory_free_bytes: int

@@ -2,10 +2,10 @@
 
 It asks each validator once when a session with it opens, and one of them in turn after that. With the question it
 announces its own address. So validators that joined at different times find each other, and nobody restarts. A node of
-an earlier version answers that it does not know the question.
+an earlier version answers that the query is unknown.
 
 The roots matter for the newest state only. Every older one is checked against the header above it, but a snapshot of
-the newest height that was tampered with would go unnoticed for as long as the network rests.
+the newest height that was tampered with would go unnoticed while the network is idle.
 """
 
 from __future__ import annotations
@@ -43,14 +43,17 @@ _MOST_TOLD: Final = 1_024
 
 
 def with_contacts(config: ServerConfig) -> ServerConfig:
-    """The settings with the node's contacts among the peers. An address that the operator has set wins."""
+    """Return the configuration with the node's contacts added as peers.
+
+    Addresses set by the operator take precedence.
+    """
     contacts, fixed = Contacts.load(config.directory) or Contacts(), config.peer_addresses
     more = [PeerAddress(key.hex(), one.host, one.port) for key, one in contacts.by_key.items() if key not in fixed]
     return replace(config, peers=(*config.peers, *more))
 
 
 async def root_after(node: NodeQueries, height: int) -> bytes | None:
-    """The state root that a node has after a height; None if it is not that far, or has pruned it."""
+    """Return a node's state root after a height; None if it has not reached that height, or has pruned it."""
     status = await node.status()
     if status.final_height <= height:
         return status.state_root if status.final_height == height else None
@@ -85,7 +88,10 @@ class Exchange:
             self._sign_own_contact()
 
     def _sign_own_contact(self) -> bool:
-        """Return whether it was signed now. While an external signer is away, the earlier contact stands."""
+        """Sign this node's contact if that is pending, and return whether it was signed.
+
+        While an external signer is away, the earlier contact stays.
+        """
         if self._unsigned is not None:
             with suppress(SignerFailed):
                 own = self.contacts.by_key[self._key] = self._unsigned.signed(self._peer.node.keypair, self._network_id)
@@ -98,7 +104,7 @@ class Exchange:
         return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
 
     def _counts(self, key: bytes) -> bool:
-        """Whether it is a validator of this epoch or of a later one."""
+        """Return whether a key is a validator's in this epoch or a later one."""
         node = self._peer.node
         if self.is_introduced(key) or node.validators.signer_of(key) is not None:
             return True
@@ -128,7 +134,10 @@ class Exchange:
                     self.contacts.learn(contact, self._network_id)
 
     async def run(self, set_peers: Callable[[Mapping[bytes, Address]], None]) -> None:
-        """Until it is cancelled. NodeStopped if more validators than can be faulty have another state root."""
+        """Query the validators until cancelled.
+
+        Raises NodeStopped if more of them than can be faulty have another state root.
+        """
         peer, asked, epoch, turns = self._peer, set[int](), -1, count()
         for number in count():
             # In an old state the validators of today look like strangers.

@@ -38,7 +38,10 @@ def allowed(operations: list[list[Any]]) -> Counter[str]:
 def answer(
     request: dict[str, Any], key: SigningKey, refused: list[int], limits: Mapping[str, int] | None = None
 ) -> dict[str, str]:
-    """The answer to one request. With ``limits``, programs may take only so much of these assets, and no others."""
+    """Return the answer to one request.
+
+    With ``limits``, ledger programs may take only those assets, up to those amounts.
+    """
     if request.get("version") != 1 or request.get("request") not in ("public_key", "sign"):
         return {"refused": "this signer does not know the request"}
     if request["request"] == "public_key":

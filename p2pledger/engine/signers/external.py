@@ -1,8 +1,7 @@
-"""A signer that is a program of its own: one JSON line to its stdin, one back from its stdout
-(docs/integrating/keys.md).
+"""A signer in a separate process: one JSON line to its stdin, one back from its stdout (docs/integrating/keys.md).
 
-The program is not trusted to behave. Every exchange has a deadline, every answer a size limit, and every signature is
-verified. After a fault the process is ended, so a late answer is never taken for the next request's.
+The process is not trusted. Every exchange has a deadline, every answer a size limit, and every signature is verified.
+After a fault the process is ended, so a late answer is never taken for the next request's.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ _GRACE_S: Final = 1.0
 
 
 class ExternalSigner(Keypair):
-    """A key held by an external program, such as the driver of a hardware security module. It is thread-safe.
+    """A key held by an external process, such as the driver of a hardware security module. It is thread-safe.
 
     ``command`` runs without a shell, in ``directory``. It starts at the first use, or at once if no ``public_key`` is
     given. ``timeout_s`` limits each answer. Failures raise ``SignerFailed``.
@@ -57,7 +56,7 @@ class ExternalSigner(Keypair):
             raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
         self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
         self.sign_timeout_s = float(_MOST_TIMEOUT_S)
-        """A further limit on signatures, which does not apply to the start of the program."""
+        """A further timeout for signatures. It does not apply to the start of the process."""
         self.session_key_file: Path | None = None
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
@@ -98,7 +97,7 @@ class ExternalSigner(Keypair):
         return self._sign(message, transaction=body.hex())
 
     def close(self) -> None:
-        """Stop the program. The next use starts it again."""
+        """Stop the process. The next use starts it again."""
         with self._lock:
             if self._process is not None:
                 self._process = None
@@ -115,7 +114,7 @@ class ExternalSigner(Keypair):
             return signature
 
     def _start(self) -> bytes:
-        """Start the program, and return its public key."""
+        """Start the process, and return its public key."""
         return self._launch()
 
     def _launch(self, **greeting: object) -> bytes:
@@ -150,7 +149,7 @@ class ExternalSigner(Keypair):
         raise self._fault("signer_bad_answer", "does not follow the protocol", why)
 
     def _exchange(self, unsent: bytes, timeout_s: float) -> bytes:
-        """Writes a line and reads one. A program that does not read cannot block this either."""
+        """Write one line and read one, within the timeout, even if the process does not read."""
         process, received, until_s = self._process, b"", time.monotonic() + timeout_s
         assert process is not None
         assert process.stdin is not None

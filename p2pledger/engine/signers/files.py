@@ -36,7 +36,7 @@ def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dic
 
 
 def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
-    """Return the file's key, without prompting or starting a program. Raises BadConfiguration ``bad_key_file``."""
+    """Return the file's key, without prompting or starting a signer. Raises BadConfiguration ``bad_key_file``."""
     from p2pledger.engine.signers.encrypted import EncryptedKey
 
     try:

@@ -1,4 +1,4 @@
-"""Ed25519 keys in a hardware security module, by PKCS#11: an external signer whose program is ``pkcs11_driver.py``."""
+"""Ed25519 keys in a hardware security module, by PKCS#11: an external signer that runs ``pkcs11_driver.py``."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ class Pkcs11Key(ExternalSigner):
         return public_key
 
     def _sign(self, message: bytes, **more: str) -> bytes:
-        """A token drops its sessions when it restarts or they idle, so a failed one is opened again once."""
+        """Sign a message. A token drops idle sessions, and all on a restart, so a failed session is reopened once."""
         with self._lock:
             was_open = self._process is not None
             try:

@@ -79,5 +79,5 @@ def typed_twice(key_file: Path) -> str:
 
 
 def for_new_key(key_file: Path) -> str:
-    """The passphrase of a key that has none yet."""
+    """Return the passphrase for a new key, from the environment or a prompt."""
     return configured(key_file) or typed_twice(key_file)

@@ -1,4 +1,4 @@
-"""Who else can use a key file."""
+"""Checks whether other users can access a key file."""
 
 from __future__ import annotations
 

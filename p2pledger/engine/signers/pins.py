@@ -1,8 +1,8 @@
 """Where a token's PIN comes from, and which PINs it has rejected.
 
 A token locks after a few wrong PINs, and a service that is restarted would use them up in seconds. So a rejection is
-recorded in the key's folder, whose keys never offer it again. The record holds two bytes of a salted hash: enough
-to tell a corrected PIN from the rejected one, and too little to recover either.
+recorded in the key's folder, and the keys there never try that PIN again. The record holds two bytes of a salted hash:
+enough to tell a corrected PIN from the rejected one, and too little to recover either.
 """
 
 from __future__ import annotations
@@ -57,9 +57,7 @@ class Rejections:
 
     @property
     def would_be_lost(self) -> bool:
-        """Return whether the next process with this key file could not learn of a rejection, unless an operator
-        asked.
-        """
+        """Return whether a rejection could not be recorded for the next process. It is False after ``clear``."""
         return self._path is not None and not self._is_cleared and not os.access(self._path.parent, os.W_OK)
 
     def __contains__(self, pin: str) -> bool:

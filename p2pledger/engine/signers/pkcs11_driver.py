@@ -1,4 +1,5 @@
-"""The external signer for PKCS#11 tokens. ``hardware.py`` runs this file as a program; it loads nothing of ours.
+"""The external signer for PKCS#11 tokens. ``hardware.py`` runs this file as a script; it imports nothing from
+p2pledger.
 
 A vendor's library may hang or crash, and often recovers from a removed token only when it is loaded again. So it gets a
 process of its own, which ends at the first failure. The first request also names the token and the key, and carries
@@ -23,7 +24,7 @@ _OCTET_STRING_OF_32: Final = b"\x04\x20"
 
 
 class Refusal(Exception):
-    """Its arguments are a code and a reason."""
+    """A refused request. Its arguments are a code and a reason."""
 
 
 def find_token(module: str, label: str) -> Any:
@@ -45,7 +46,10 @@ def find_token(module: str, label: str) -> Any:
 
 
 def log_in(token: Any, request: dict[str, Any]) -> Any:
-    """Return a session. The token's last try is never used, and with ``first_try_only`` no try after a failed one."""
+    """Log in and return a session.
+
+    It never uses the token's last PIN attempt, or with ``first_try_only`` any after a failure.
+    """
     if token.flags & TokenFlag.USER_PIN_LOCKED:
         raise Refusal("pin_locked", "it is locked")
     if token.flags & TokenFlag.USER_PIN_FINAL_TRY:

@@ -38,7 +38,7 @@ def load(path: Path, node_key: bytes) -> tuple[Keypair, Delegation] | None:
 
 
 def is_due(held: tuple[Keypair, Delegation] | None, network_id: bytes) -> bool:
-    """Return whether a new session key is needed, as it also is after one was made under a wrong clock."""
+    """Return whether a new session key is needed, including when the current one was made under a wrong clock."""
     return held is None or held[1].network_id != network_id or abs(held[1].expires_ms - _expiry_ms()) > _DAY_MS
 
 

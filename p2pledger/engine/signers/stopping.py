@@ -1,4 +1,4 @@
-"""Stops the programs of external signers when their user ends. Otherwise they would wait for the garbage collector."""
+"""Stops the processes of external signers when their owner exits, without waiting for the garbage collector."""
 
 from __future__ import annotations
 

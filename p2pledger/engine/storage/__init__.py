@@ -1,4 +1,4 @@
-"""What survives a crash: block log, vote log, snapshots and the query index."""
+"""Durable storage: the block log, vote log, snapshots and query index."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""A copy of a database that is in use, and a block log that is handed to a new node key."""
+"""Copies a database that is in use, and reassigns a block log to a new node key."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
 
 
 def checked_height(directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False) -> int:
-    """The newest final height of a block log that nobody has open. DamagedStore unless all its rows are intact.
+    """Check a closed block log, and return its newest final height. Raises DamagedStore if a row is damaged.
 
     ``may_be_damaged`` can excuse a row by its block's height, or a batch by its digest.
     """
@@ -57,13 +57,13 @@ def _item_of(chain: Connection, table: Table, row: Sequence[Column]) -> int | by
 
 
 def anchor_of(directory: Path) -> int:
-    """The height of the snapshot that such a block log needs; 0 unless it is pruned."""
+    """Return the height of the snapshot that a closed block log needs; 0 unless it is pruned."""
     with closing(Connection(directory, CHAIN, alone=True)) as chain:
         return int.from_bytes(chain.meta("anchor") or b"", "big")
 
 
 def hand_over(directory: Path, network_id: bytes, new_key: bytes) -> None:
-    """Gives the block log to a key that was just made, with an empty vote log. The caller holds the directory."""
+    """Reassign the block log to a new key, with an empty vote log. The caller holds the directory's lock."""
     assert not is_present(directory, VOTES_LOG), "the vote log of the old key is put aside first"
     if is_present(directory, CHAIN):
         with closing(Connection(directory, CHAIN)) as chain, chain.transaction():

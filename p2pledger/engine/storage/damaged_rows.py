@@ -49,7 +49,7 @@ _MAX_WHY_BYTES: Final = 1_024
 
 
 def is_structural(error: BaseException) -> bool:
-    """Return whether an error is about the pages or the own entries of ``chain.db``, which no peer can supply."""
+    """Return whether an error concerns the pages or local metadata of ``chain.db``, which no peer can supply."""
     return isinstance(error, DamagedStore) and error.where == CHAIN_FILE
 
 
@@ -92,7 +92,7 @@ def drop_finalisation(chain: Connection, block_id: bytes) -> None:
 def drop_damaged_tail(chain: Connection, view: int) -> int:
     """Delete the damaged rows that are not final, as of the final block of this view, and return their number.
 
-    Consensus fetches again what it needs of them. Inside the caller's transaction.
+    Consensus fetches them again if needed. This runs in the caller's transaction.
     """
     dropped = 0
     for listing, table in ((OPEN_BLOCKS, BLOCKS), (OPEN_BATCHES, BATCHES)):
@@ -121,7 +121,8 @@ def drop_damaged_tail(chain: Connection, view: int) -> int:
 def check_rows(chain: Connection, table: Table, after: int) -> tuple[int | None, list[Sequence[Column]]]:
     """Check some rows of an indexed table after a rowid. Return the last rowid (None at the end) and the damaged rows.
 
-    Each row is led by its rowid. Of blocks and batches only the keys are read. DamagedStore if the index lacks a row.
+    Each row starts with its rowid. For blocks and batches, only the keys are read. Raises DamagedStore if the index
+    lacks a row.
     """
     keys = table.columns[: table.key_width]
     lookup = f"SELECT rowid FROM {table.name} WHERE {' AND '.join(f'{key} = one.{key}' for key in keys)}"

@@ -1,11 +1,10 @@
-"""One SQLite file: how it is opened, what binds it to its owner, and how its errors are reported.
+"""Opens one SQLite file, checks its owner, and translates its errors.
 
-Write-ahead log with synchronous=FULL: a commit returns after the log is synced. The identity (format, network, node)
-is written in the transaction that creates the tables, so a file either has all of it or counts as not there yet.
+It uses a write-ahead log with synchronous=FULL, so a commit returns after the log is synced. The identity (format,
+network, node) is written in the transaction that creates the tables. A file without it counts as absent.
 
-A file that nobody has open can be read where nobody can write: the index of its log then lies in memory, not in a file
-beside it. SQLite does that for a connection with exclusive access. Here the lock of the directory sees to that, and
-SQLite's own locks, which need a file that can be written, are left out.
+A closed database can be read from read-only media. SQLite keeps the log's index in memory if a connection has exclusive
+access. The directory's lock provides that, so SQLite's own locks, which need a writable file, are disabled.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ PRUNED_FORMAT: Final = 2
 LOGGING_FORMAT: Final = 3
 """The format of a ``votes.db`` whose newest votes may be in the record log (``log_recovery.py``)."""
 CHECKPOINT_PAGES: int = 1000
-"""The log is copied into the file when it has grown to this (4 MiB). The crash tests set it small."""
+"""The size of the write-ahead log, in pages, that triggers a checkpoint (4 MiB). The crash tests lower it."""
 _PAGE_BYTES: Final = 4_096
 """SQLite's default page size, which these files use."""
 _ROWS: Final = 8
@@ -72,7 +71,7 @@ VOTES_LOG: Final = FileKind(VOTES_FILE, int.from_bytes(b"p2lv", "big"), VOTES_TA
 
 
 _RAISED: Final = (sqlite3.Error, UnicodeDecodeError, OSError)
-"""What SQLite and the system raise."""
+"""The exceptions that SQLite and the operating system raise."""
 
 
 def _told(file: str, error: Exception) -> P2PLedgerError:
@@ -93,7 +92,7 @@ def _told(file: str, error: Exception) -> P2PLedgerError:
 
 @contextmanager
 def translated(file: str) -> Iterator[None]:
-    """Turn what SQLite and the system raise into DamagedStore or StorageFailed that name the file."""
+    """Convert SQLite and operating system errors into DamagedStore or StorageFailed, naming the file."""
     try:
         yield
     except _RAISED as error:
@@ -103,9 +102,9 @@ def translated(file: str) -> Iterator[None]:
 class Connection:
     """A connection that any thread may use, one at a time.
 
-    ``create`` makes the file, or takes one whose creation was cut short; otherwise UnknownFormat unless it is ours,
-    before anything is written to it. ``read_only`` reads beside the connection that writes; ``alone`` reads where the
-    caller holds the directory and nobody writes.
+    ``create`` creates the file, or resumes an interrupted creation. Otherwise a foreign file raises UnknownFormat
+    before anything is written. ``read_only`` opens a reader next to the writing connection. ``alone`` opens a reader
+    for a caller that holds the directory's lock, with no writer.
     """
 
     def __init__(
@@ -181,7 +180,7 @@ class Connection:
             self._sqlite.close()
 
     def rows(self, sql: str, values: Sequence[Column] = ()) -> list[tuple[Column, ...]]:
-        """All rows of a statement. DamagedStore or StorageFailed."""
+        """Return all rows of a statement. Raises DamagedStore or StorageFailed."""
         with self.lock, translated(self.kind.name):
             return self._sqlite.execute(sql, values).fetchall()
 
@@ -203,7 +202,10 @@ class Connection:
                 raise _told(self.kind.name, error) from error
 
     def insert(self, table: Table, rows: Sequence[tuple[Column, ...]], *, replace: bool = False) -> int:
-        """Write sealed rows, some with each statement; how many were not there before (or all, with ``replace``)."""
+        """Insert checksummed rows, several per statement.
+
+        Return the number of new rows, or of all rows with ``replace``.
+        """
         verb, written = "REPLACE" if replace else "IGNORE", 0
         for start in range(0, len(rows), _ROWS):
             some = rows[start : start + _ROWS]
@@ -213,7 +215,7 @@ class Connection:
         return written
 
     def delete(self, table: Table, keys: Sequence[bytes]) -> int:
-        """Delete the rows of some keys of one column; how many there were."""
+        """Delete rows by their first column, and return how many were deleted."""
         deleted = 0
         for start in range(0, len(keys), _ROWS):
             some = keys[start : start + _ROWS]
@@ -222,9 +224,10 @@ class Connection:
         return deleted
 
     def walk(self, table: Table, chunk_rows: int, after: int = -(2**63)) -> Iterator[list[tuple[Column, ...]]]:
-        """The rows of a table above a rowid in chunks, each row led by its rowid, with nothing held between chunks.
+        """Yield a table's rows after a rowid in chunks, each row starting with its rowid. No lock is held between
+        chunks.
 
-        DamagedStore where rowids do not ascend: on damaged pages a walk from rowid to rowid could go on for ever.
+        Raises DamagedStore if the rowids do not ascend, since a scan of damaged pages could loop for ever.
         """
         last = after
         while rows := self.rows(table.walk, (last, chunk_rows)):
@@ -265,10 +268,10 @@ class Connection:
                     pass
 
     def empty_log(self) -> None:
-        """Copy the write-ahead log into the file and cut it to nothing. StorageFailed while another program reads it.
+        """Checkpoint the write-ahead log and truncate it. Raises StorageFailed while another process is reading.
 
-        SQLite does not fail then: it answers that it was busy. Remains of an interrupted write would stay in the log,
-        and after the next one it would look damaged.
+        SQLite only reports "busy" in that case. The remains of an interrupted write would stay in the log, and look
+        like damage after the next interruption.
         """
         row = self.row("PRAGMA wal_checkpoint(TRUNCATE)")
         if row is None or row[0]:
@@ -293,7 +296,10 @@ class Connection:
             self.run(f"PRAGMA user_version = {FORMAT_VERSION}")
 
     def check_owner(self, network_id: bytes, node_key: bytes | None) -> None:
-        """WrongStore unless the file belongs to this node (None: any) of this network."""
+        """Raise WrongStore unless the file belongs to this network and node.
+
+        A ``node_key`` of None matches any node.
+        """
         for noun, name, expected in (("network", "network_id", network_id), ("node", "node_key", node_key)):
             found = self.meta(name)
             if found is None:
@@ -322,7 +328,7 @@ class Connection:
         self.run(META.replace, META.seal(name, value))
 
     def check_pages(self) -> None:
-        """DamagedStore where SQLite finds the structure of the file broken."""
+        """Raise DamagedStore if SQLite finds the file's structure broken."""
         findings = [str(row[0]) for row in self.rows("PRAGMA quick_check(3)")]
         if findings != ["ok"]:
             raise damage(self.kind.name, "", f"{self.kind.name} is damaged", "; ".join(findings))
@@ -340,7 +346,7 @@ def _is_empty(path: Path) -> bool:
 
 
 def _is_unfinished(path: Path) -> bool:
-    """Whether only the first page was being written, which may be torn. SQLite rolls it back when it may write.
+    """Return whether the file's creation stopped at its first page, which may be torn. A writer rolls that back.
 
     That write is the only one under a rollback journal: it switches the new file to its write-ahead log.
     """
@@ -349,7 +355,7 @@ def _is_unfinished(path: Path) -> bool:
 
 
 def drop_stray_log(directory: Path, kind: FileKind) -> None:
-    """Remove the log of a file that is gone: SQLite must not apply it to a new one."""
+    """Remove the write-ahead log of a missing database, so that SQLite does not apply it to a new one."""
     with translated(kind.name):
         if _is_empty(directory / kind.name):
             for suffix in ("-wal", "-shm"):
@@ -357,9 +363,9 @@ def drop_stray_log(directory: Path, kind: FileKind) -> None:
 
 
 def is_present(directory: Path, kind: FileKind) -> bool:
-    """Whether the file exists with its tables. One that was being created when the power went counts as not there.
+    """Return whether the file exists with its tables. An interrupted creation counts as absent.
 
-    The caller holds the directory. Nothing is written.
+    The caller holds the directory's lock. Nothing is written.
     """
     with translated(kind.name):
         if _is_empty(directory / kind.name) or _is_unfinished(directory / kind.name):
@@ -372,9 +378,9 @@ def is_present(directory: Path, kind: FileKind) -> bool:
 
 
 def check_log(directory: Path, kind: FileKind) -> str | None:
-    """Look at a write-ahead log before SQLite opens it.
+    """Inspect a write-ahead log before SQLite opens it.
 
-    DamagedStore where synced writes cannot be read; a sentence where the last write did not end; else None.
+    Raises DamagedStore if synced writes are unreadable. Return a note if the last write was interrupted, else None.
     """
     name = kind.name + "-wal"
     with translated(name):

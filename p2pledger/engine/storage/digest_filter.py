@@ -19,7 +19,7 @@ _PAGES_AT_START: Final = 32
 
 
 class DigestFilter:
-    """The thread that writes to ``chain`` adds and loads; any thread may ask."""
+    """The filter of stored digests. Only the thread that writes to ``chain`` may add and load; any thread may query."""
 
     def __init__(self, chain: Connection) -> None:
         self._chain = chain

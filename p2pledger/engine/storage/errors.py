@@ -1,10 +1,10 @@
-"""What can be wrong with a node's directory.
+"""The errors of a node's storage.
 
 InvalidInput
 |-- DirectoryInUse     another process holds it
 `-- BadConfiguration
     |-- WrongStore     it belongs to another network or another node
-    `-- UnknownFormat  another program, or another version of this one, wrote it
+    `-- UnknownFormat  other software, or another release, wrote it
 NodeStopped
 |-- DamagedStore       committed data are not what was written
 `-- StorageFailed      the disk is full or broken: what was promised cannot be kept
@@ -31,19 +31,19 @@ class WrongStore(BadConfiguration):
 
 
 class UnknownFormat(BadConfiguration):
-    """The file was not written by this program, or by a version whose format is unknown here."""
+    """The file was not written by p2pledger, or has a format that this release does not know."""
 
     code = "unknown_format"
 
 
 class DamagedStore(NodeStopped):
-    """Committed data are not what was written. Says the file, the table and the row, and what to do."""
+    """Committed data are corrupted. The error names the file, table and row, and the remedy."""
 
     code = "damaged_store"
 
 
 class StorageFailed(NodeStopped):
-    """Something could not be made durable. The node must stop: a vote it forgets is a vote it may contradict."""
+    """A write could not be made durable. The node must stop, since it could contradict a vote that it has lost."""
 
     code = "storage_failed"
 

@@ -1,7 +1,7 @@
 """Writes small files atomically and durably: keys, configuration, proposals and markers.
 
-What was written is certain only after the file was synced, and a name that was made, replaced or removed only after
-its folder was. So nobody writes such a file by another way than this one.
+Data are durable only after the file is synced. A created, replaced or removed name is durable only after its folder is
+synced. So all such files must be written through this module.
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ def sync_directory(directory: Path) -> None:
 def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = False) -> None:
     """Replace a file atomically. It returns once the file would survive a power cut.
 
-    ``mode`` as of open(2), so without what the umask takes. ``fresh``: FileExistsError if there is a file; a power cut
-    before this returns may then leave a part of it. OSError as the system gives it; then nothing has changed.
+    ``mode`` is as in open(2), so the umask applies. With ``fresh`` it raises FileExistsError if the file exists, and a
+    power cut during the call may leave a partial file. After an OSError nothing has changed.
     """
     written = path if fresh else path.with_name(f"{path.name}.partial")
     if not fresh:

@@ -21,7 +21,7 @@ __all__ = ["Finals"]
 
 
 class Finals:
-    """``chain.db`` of a node that runs. DamagedStore or StorageFailed where it cannot be read."""
+    """Reads the ``chain.db`` of a running node. Raises DamagedStore or StorageFailed if it is unreadable."""
 
     def __init__(self, directory: Path, network_id: bytes, node_key: bytes) -> None:
         self._directory = directory
@@ -46,7 +46,7 @@ class Finals:
         return number_in(self._chain, "base") or 1
 
     def anchor(self) -> int:
-        """The height of the snapshot that stands for the pruned blocks; 0 in an archive."""
+        """Return the height of the snapshot that replaces the pruned blocks; 0 in an archive."""
         return number_in(self._chain, "anchor")
 
     def turns(self) -> list[bytes]:

@@ -75,7 +75,7 @@ def write_votes(file: Connection, votes: Sequence[VoteRecord]) -> None:
 
 
 def without_superseded(records: Sequence[Record]) -> Sequence[Record]:
-    """Leave out notarisations and nullifications of views below a block that these records make final.
+    """Drop the notarisations and nullifications of views before a block that these records finalise.
 
     ``Store.load`` would not return them, and the next ``ForgetRecord`` would delete them.
     """
@@ -125,7 +125,7 @@ class GroupWriter:
         self._final_batches: list[bytes] = []
 
     def write(self, records: Sequence[Record]) -> None:
-        """The rows of a group. AssertionError where it contradicts a final block, or calls one final too early."""
+        """Write a group's rows. Raises AssertionError if it contradicts a final block, or finalises one too early."""
         if self.digests is not None:
             self.digests.load_page()
         for record in records:
@@ -168,7 +168,7 @@ class GroupWriter:
         chain.set_meta(PROVED_NAME, to_u64(epoch))
 
     def _flush(self) -> None:
-        """Write what is gathered. Rows that are there already stay, and are not listed as open again."""
+        """Write the collected rows. Existing rows are kept, and are not listed as open again."""
         chain = self._chain
         new_batches = dict.fromkeys(self._insert_new(BATCHES, self._batches))
         new_blocks = dict.fromkeys(self._insert_new(BLOCKS, self._blocks))
@@ -189,7 +189,7 @@ class GroupWriter:
         self._clear()
 
     def _insert_new(self, table: Table, rows: list[_Row]) -> list[bytes]:
-        """Insert rows led by their key; the keys of those that were not there before."""
+        """Insert rows that start with their key, and return the keys that were new."""
         written = self._chain.insert(table, rows)
         if written == len(rows):
             return [row[0] for row in rows]

@@ -1,4 +1,4 @@
-"""Holds: a process that follows a node records how far it has read, and pruning leaves the rest alone.
+"""Holds: a process that follows a node records how far it has read, and pruning keeps the unread blocks.
 
     holds/NAME/hold.json     {"holder": "the export to s3://lake/market", "height": 1042}
 

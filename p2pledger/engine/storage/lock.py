@@ -1,7 +1,7 @@
 """One process per directory.
 
-The lock is the kernel's (``flock``), so it ends with its holder however that one died. The file's text only serves the
-sentence that names the holder; the file is never deleted, because a third process could lock the deleted file.
+The lock is the kernel's (``flock``), so it is released however its holder exits. The file's content only names the
+holder in error messages. The file is never deleted, because a third process could lock the deleted file.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ _UNWRITABLE = (errno.EROFS, errno.EACCES, errno.EPERM)
 
 
 class DirectoryLock:
-    """Held from construction to ``release``. DirectoryInUse names the process that has it.
+    """A directory's lock, held from construction until ``release``. Raises DirectoryInUse, naming the holder.
 
-    ``reading``: whoever cannot write there may hold it too. Where there is no file to lock, no node can make one.
+    With ``reading`` it also works without write permission. If there is no lock file then, no node can create one
+    either.
     """
 
     def __init__(self, directory: Path, name: str, *, reading: bool = False) -> None:
@@ -59,7 +60,7 @@ class DirectoryLock:
                 os.pwrite(self._file, f"{name} (process {os.getpid()})\n".encode(), 0)
 
     def release(self) -> None:
-        """Let others in. Calling it again does nothing."""
+        """Release the lock. Calling it again does nothing."""
         if self._file >= 0:
             if self._is_named:
                 os.ftruncate(self._file, 0)

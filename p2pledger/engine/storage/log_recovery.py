@@ -1,6 +1,6 @@
 """Recovers the record log that a crashed node left behind.
 
-While a log is in use ``votes.db`` has format 3, which older programs refuse, and its cursor names the log.
+While a log is in use ``votes.db`` has format 3, which older releases refuse, and its cursor names the log.
 
     votes.db                 log                                            result
     format 3                 the one it names, at least up to its cursor    the later entries are stored
@@ -113,7 +113,7 @@ def replay_chain(chain: Connection, entries: Sequence[Entry]) -> str:
 
 
 def logged_entries(directory: Path) -> list[Entry]:
-    """The entries that the ``chain.db`` of a directory lacks. The node may be running."""
+    """Return the record log's entries that ``chain.db`` lacks. The node may be running."""
     if not ((directory / LOG_FILE).exists() and (directory / CHAIN_FILE).exists()):
         return []
     with closing(Connection(directory, CHAIN, read_only=True)) as chain:

@@ -6,8 +6,8 @@
                pruned_batches   the digests of deleted batches, so that no block orders one of them again
     votes.db   meta floor       the view below which votes are deleted; the node does not vote until it is final there
 
-A file gets the number in the transaction that first leaves something out. So an older program either finds everything,
-or refuses the file. Each slice of blocks goes in one transaction: a crash leaves a whole store that begins a bit later.
+A file changes to format 2 in the first transaction that omits data. So an older release either finds everything, or
+refuses the file. Each slice of blocks is deleted in one transaction, so a crash leaves a consistent store.
 """
 
 from __future__ import annotations
@@ -44,9 +44,10 @@ def set_anchor(chain: Connection, height: int) -> None:
 
 
 def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int]:
-    """Delete one slice of the oldest blocks with all that belongs to them. Height and view of the oldest that stays.
+    """Delete one slice of the oldest blocks with their records. Return the height and view of the oldest remaining one.
 
-    A damaged block goes too, but its batches are unknown and stay. DamagedStore if ``below_height`` is damaged.
+    A damaged block is deleted too, but its batches are unknown and stay. Raises DamagedStore if the block at
+    ``below_height`` is damaged.
     """
     chain.rows("PRAGMA secure_delete = OFF")  # Some builds overwrite each freed page, which doubles the writes.
     with chain.transaction():
@@ -78,7 +79,7 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
 
 
 def _final_block(chain: Connection, height: int) -> Block | None:
-    """None if it is damaged or missing."""
+    """Return the final block at a height; None if it is damaged or missing."""
     row = chain.row(BLOCKS.select + _AT_HEIGHT, (height,))
     return block_of(row) if row is not None and BLOCKS.is_intact(row) else None
 
@@ -104,7 +105,7 @@ def _can_shrink(file: Connection) -> bool:
 
 
 def _shrink(file: Connection) -> None:
-    """Give free pages back to the file system. One a statement: some versions of Python take only its first step."""
+    """Return free pages to the file system, one per statement: some Python versions run only a statement's first step."""
     if _can_shrink(file):
         for _ in range(min(_SLICE_PAGES, file.rows("PRAGMA freelist_count")[0][0])):
             file.rows("PRAGMA incremental_vacuum(1)")

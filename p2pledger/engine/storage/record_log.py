@@ -8,7 +8,7 @@ The file is filled with zeros when a node starts, so a sync writes no metadata, 
 
 An entry starts on a page of its own, so no later write touches a sector of an earlier one. It follows the previous
 entry, or starts at page 1 if it would pass the end of the file. The log id is random and never leaves the directory, so
-a peer cannot put something into a batch that looks like an entry when the ring has come round.
+a peer cannot forge an entry inside a batch that would be read after the ring wraps.
 
 Each database holds a ``Cursor``, which it advances in the transaction that stores the entries. An entry is written only
 after the previous one was synced. Hence, if entry n is the first after the cursor that cannot be read:
@@ -51,7 +51,10 @@ from p2pledger.primitives.codec import decode_own, encode_own
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
 MAX_GROUP_BYTES: int = 131_072
-"""The largest group for the log: writing a larger one twice costs more than the saved syncs. Tests set both small."""
+"""The largest group written to the log.
+
+For a larger one, writing it twice costs more than the saved syncs. Tests lower this and the log's size.
+"""
 
 _MAGIC: Final = b"p2lrecs\n"
 _FORMAT: Final = 1
@@ -72,7 +75,7 @@ _KINDS: Final[tuple[type[Record], ...]] = (
     TurnRecord,
     ForgetRecord,
 )
-"""A record is stored as its position in this list and its fields in order."""
+"""The record types. A record is stored as its type's index here, followed by its fields."""
 _LAYOUTS: Final = {kind: (tag, attrgetter(*(field.name for field in fields(kind)))) for tag, kind in enumerate(_KINDS)}
 
 
@@ -136,7 +139,7 @@ def _entry_bytes(data_bytes: int) -> int:
 
 
 class LogWriter:
-    """A new, empty log. One thread at a time appends. OSError as the disk gives it."""
+    """Creates an empty log and appends to it, from one thread at a time. Disk errors raise OSError."""
 
     def __init__(self, directory: Path, sequence: int) -> None:
         self.size_bytes, self.max_group_bytes = LOG_BYTES, MAX_GROUP_BYTES
@@ -169,7 +172,9 @@ class LogWriter:
         return (self.end.offset - transferred.offset) % (self.size_bytes - PAGE_BYTES)
 
     def has_room(self, data_bytes: int, transferred: Cursor) -> bool:
-        """Whether an entry fits, even if it leaves a gap at the end of the file, without reaching a position."""
+        """Return whether an entry fits without overwriting ``transferred``, even if it leaves a gap at the end of the
+        file.
+        """
         needed_bytes = self.used_bytes(transferred) + 2 * _entry_bytes(data_bytes)
         return data_bytes <= self.max_group_bytes and needed_bytes < self.size_bytes - PAGE_BYTES
 

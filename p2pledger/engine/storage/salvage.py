@@ -45,7 +45,10 @@ _UNFINISHED: Final = "rebuilding"
 _FINISHED: Final = "rebuilt"
 _WAL: Final = f"{CHAIN_FILE}-wal"
 _KEPT_WAL: Final = f"{_WAL}-kept"
-"""SQLite deletes a write-ahead log in which it finds nothing, also for a connection that only reads."""
+"""The name under which the write-ahead log is preserved.
+
+SQLite deletes one that it finds empty, even when only reading.
+"""
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
@@ -126,7 +129,10 @@ def _exchange(directory: Path) -> Path:
 
 
 def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
-    """Build the new file, and return whether it has a final block. WrongStore if the old one is another node's."""
+    """Build the new file, and return whether it has a final block.
+
+    Raises WrongStore if the old one is another node's.
+    """
     folder = directory / _UNFINISHED
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()

@@ -6,11 +6,11 @@
     ...
     end      length 0 (4), number of chunks (8), SHA-256 of everything before (32), and nothing after it
 
-Checksums are the first 8 bytes of SHA-256; integers are big-endian. The bytes of a chunk are the state's own export.
-A snapshot is written under another name, synced, renamed, and the directory is synced; only then older ones go. It is
-read twice: once to check all of it, then for its rows, each chunk checked again, so that nothing of a damaged file is
-ever imported and no more than a chunk is in memory. A damaged one is passed over with a note, for an older one and a
-longer replay give the same state. What the bytes *mean* is checked by whoever imports them against a certified root.
+Checksums are the first 8 bytes of SHA-256; integers are big-endian. The bytes of a chunk are the state's own export. A
+snapshot is written under another name, synced, renamed, and the directory is synced; only then are older ones deleted.
+It is read twice: once to check all of it, then for its rows, each chunk checked again, so that nothing of a damaged
+file is ever imported and no more than a chunk is in memory. A damaged snapshot is skipped with a note, since an older
+one and a longer replay give the same state. The importer checks the content against a certified root.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from p2pledger.engine.storage.files import sync_directory
 __all__ = ["MAX_CHUNK_BYTES", "Snapshot", "Snapshots", "chunk_at"]
 
 MAX_CHUNK_BYTES: Final = 64 * 1024 * 1024
-"""A reader allocates no more than this for a length that it finds."""
+"""The largest chunk. It bounds a reader's allocation for a length read from the file."""
 _MAGIC: Final = b"p2plsnap"
 _VERSION: Final = 1
 _FORMAT: Final = struct.Struct(">8sI")
@@ -80,7 +80,7 @@ def _name(height: int) -> str:
 
 
 def _chunks(file: IO[bytes], path: Path, saw: Callable[[bytes], None] = lambda data: None) -> Iterator[bytes]:
-    """The checked chunks that follow a header, and the check of the end. ``saw`` gets all bytes that are read."""
+    """Yield the verified chunks after the header, then verify the end marker. ``saw`` gets all bytes that are read."""
     count = 0
     while length := _LENGTH.unpack(prefix := _read(file, _LENGTH.size, path))[0]:
         if length > MAX_CHUNK_BYTES:
@@ -141,7 +141,7 @@ class Snapshots:
         self._network_id = network_id
         self._keep = keep
         self.anchor_height = 0
-        """A snapshot that stays whatever its age, because the blocks below it are pruned."""
+        """The height of a snapshot that is never deleted, because the blocks below it are pruned."""
 
     def path_of(self, height: int) -> Path:
         return self.directory / (_name(height) + _SUFFIX)
@@ -158,15 +158,15 @@ class Snapshots:
             self.path_of(height).rename(self.path_of(height).with_suffix(_DAMAGED))
 
     def paths(self) -> list[Path]:
-        """The files, newest first, whole or not."""
+        """Return the snapshot files, newest first, intact or not."""
         return sorted(self.directory.glob(f"*{_SUFFIX}"), reverse=True)
 
     def heights(self) -> list[int]:
-        """The heights that these files are for, newest first."""
+        """Return the heights of the snapshot files, newest first."""
         return [int(path.stem) for path in self.paths() if path.stem.isdecimal()]
 
     def remove(self, *, above_height: int = -1) -> None:
-        """Deletes those of greater heights, and what was never finished."""
+        """Delete the snapshots above a height, and all unfinished files."""
         kept = {_name(height) for height in self.heights() if height <= above_height}
         for path in (*self.paths(), *self.directory.glob(f"*{_UNFINISHED}")):
             if path.suffix == _UNFINISHED or path.stem not in kept:
@@ -175,7 +175,7 @@ class Snapshots:
     def write(self, height: int, block_id: bytes, state_root: bytes, rows: Iterable[bytes]) -> Path:
         """Write the state after block ``block_id`` of ``height``; ``rows`` are chunks of 1 to MAX_CHUNK_BYTES bytes.
 
-        SnapshotFailed if the disk does not take it; the older ones then stand as they were.
+        Raises SnapshotFailed if the write fails. Older snapshots are then unchanged.
         """
         path = self.path_of(height)
         unfinished = path.with_suffix(_UNFINISHED)
@@ -236,10 +236,10 @@ class Snapshots:
         file.write(digest.digest())
 
     def newest(self, *, at_most_height: int | None = None) -> tuple[Snapshot | None, tuple[str, ...]]:
-        """The newest whole snapshot, and a sentence for each damaged one that was passed over for it.
+        """Return the newest intact snapshot, and a note for each damaged one that was skipped.
 
-        ``at_most_height`` leaves out younger ones: a block log that was synced anew may be behind its snapshots.
-        UnknownFormat and WrongStore for a file that is whole and not ours.
+        ``at_most_height`` excludes newer ones, since a resynced block log may be behind its snapshots. Raises
+        UnknownFormat or WrongStore for an intact file of another format or network.
         """
         notes: list[str] = []
         for path in self.paths():
@@ -252,7 +252,7 @@ class Snapshots:
         return None, tuple(notes)
 
     def check(self, path: Path, pause: Callable[[], None] = lambda: None) -> Snapshot:
-        """Read a snapshot to its end. DamagedStore, UnknownFormat or WrongStore unless it is whole and ours."""
+        """Verify a whole snapshot file. Raises DamagedStore, UnknownFormat, or WrongStore for another network's."""
         try:
             with path.open("rb") as file:
                 magic, version = _FORMAT.unpack(_checked(file, _FORMAT.size, path))

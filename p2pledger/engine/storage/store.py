@@ -1,15 +1,15 @@
 """The block log and the vote log of one node.
 
-What is promised. ``commit`` returns when its records are durable, all of them, in the order chain before votes: a
-notarise vote promises that its block and batches are on disk, so they are never younger than the vote; the other votes
-rest on certificates without which a view may never be left (docs/internals/decisions.md, "How records reach the disk").
-A group that was cut short by a crash was not acknowledged, and nothing was sent that relied on it. After the first
-error of the disk nothing is written any more: whether that write survives is unknown, so the node must stop.
-A running node calls ``append``, which promises the same with one sync of the record log (``writer.py``).
+``commit`` returns when all its records are durable. Chain records are written before votes. A notarise vote promises
+that its block and batches are on disk, and the other votes depend on certificates that the node needs in order to leave
+a view (docs/internals/decisions.md, "How records reach the disk"). A group that was cut short by a crash was not
+acknowledged, and nothing was sent that relied on it. After the first error of the disk nothing is written any more:
+whether that write survives is unknown, so the node must stop. A running node calls ``append``, which promises the same
+with one sync of the record log (``writer.py``).
 
-Why two files. Peers give back blocks, batches and certificates; nobody gives back a vote. ``chain.db`` can be repaired
-or synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key again, and
-the new vote log remembers that:
+There are two files because peers can resupply blocks, batches and certificates, but not the node's votes. ``chain.db``
+can be repaired or synced again. Without ``votes.db`` a node cannot know what it voted, so it may not vote with this key
+again, and the new vote log remembers that:
 
     votes.db    chain.db    opened as                  may vote
     no          no          fresh                      yes: the caller declares that this key never voted
@@ -19,10 +19,10 @@ the new vote log remembers that:
 
 ``votes.db`` is created first, so that a crash between the two never looks like a lost vote log.
 
-What is checked at start does not grow with the chain: the record log, the tails of both write-ahead logs, the pages of
-files that are small, the newest votes, the newest final blocks with everything that belongs to them, and the links
-between some thousand more. The rest is checked row by row when it is read, and all of it by ``verify_directory``.
-A node that can repair blocks leaves the final ones to its replay and its scrub.
+The checks at start do not grow with the chain. They cover the record log, the tails of both write-ahead logs, the pages
+of files that are small, the newest votes, the newest final blocks with everything that belongs to them, and the links
+between some thousand more. The rest is checked row by row when it is read, and all of it by ``verify_directory``. A
+node that can repair blocks leaves the final ones to its replay and its scrub.
 """
 
 from __future__ import annotations
@@ -107,7 +107,10 @@ _CHUNK: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class StoredBlock:
-    """A block as it is stored; ``certificate`` is its own finalisation, which most blocks inherit from a later one."""
+    """A stored block.
+
+    ``certificate`` is its own finalisation, if any; most blocks are finalised through a later one.
+    """
 
     height: int
     id: bytes
@@ -120,10 +123,9 @@ class Recovered:
     """The data that a node needs to resume after a restart.
 
     ``height`` is that of the newest final block, 0 when only the genesis is; ``block`` is then empty and ``view`` 0.
-    ``votes``, ``certificates``: those of views from ``view`` on, and in any case the newest finalisation and a
-    producer's newest promise.
-    ``blocks``: those that are not final. ``batches``: those that no final block orders.
-    ``vote_count`` counts all votes ever cast with this log.
+    ``votes`` and ``certificates`` cover the views from ``view`` on, and always include the newest finalisation and a
+    producer's newest promise. ``blocks`` are not final, and ``batches`` are in no final block. ``vote_count`` counts
+    all votes ever cast with this log.
     """
 
     height: int
@@ -159,7 +161,7 @@ def _batch(row: Sequence[Column]) -> BatchRecord:
 class Store:
     """The open block log and vote log. It is thread-safe: one commit runs at a time, and reads do not wait for it.
 
-    ``notes`` are sentences about what was found when it was opened; ``may_vote`` says whether this node may vote.
+    ``notes`` describe the findings from opening it; ``may_vote`` says whether this node may vote.
     """
 
     def __init__(
@@ -188,7 +190,7 @@ class Store:
         self.first_height = pruning.number_in(chain, "base") or 1
         """The oldest final block that is kept."""
         self.anchor_height = pruning.number_in(chain, "anchor")
-        """The snapshot that stands for the blocks below it; 0 in an archive."""
+        """The height of the snapshot that replaces the pruned blocks; 0 in an archive."""
         self.joined_height = pruning.number_in(chain, "joined")
         self.is_rebuilt = False
         """Whether ``chain.db`` was rebuilt at this start, so that it may have holes anywhere."""
@@ -200,11 +202,11 @@ class Store:
     def open(
         cls, directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool, repairs: bool = False
     ) -> Store:
-        """Open the store of a node, or make it.
+        """Open a node's store, or create it.
 
-        ``network_id`` (8 bytes) and ``node_key`` (32 bytes) bind the directory; ``name`` is shown to others who want
-        it. ``fresh`` declares that this key has never voted anywhere. With ``repairs`` the caller repairs damaged
-        blocks. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or StorageFailed.
+        ``network_id`` (8 bytes) and ``node_key`` (32 bytes) bind the directory; ``name`` identifies this process to
+        others that find it locked. ``fresh`` declares that this key has never voted anywhere. With ``repairs`` the
+        caller repairs damaged blocks. Raises DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or StorageFailed.
         """
         with translated(str(directory)):
             directory.mkdir(parents=True, exist_ok=True)
@@ -272,11 +274,11 @@ class Store:
 
     @classmethod
     def read(cls, directory: Path, *, network_id: bytes, node_key: bytes | None, name: str) -> Store:
-        """Open the store of a node that does not run, to read it only: also one that nobody can write to.
+        """Open a stopped node's store read-only. This also works on read-only media.
 
-        Nothing in it changes, so ``commit`` fails. DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
-        StorageFailed, also where a file is missing. ``node_key`` None: whichever node it belongs to. After a crash
-        the record log is replayed into a copy of both files, in the system's temporary directory.
+        Nothing in it changes, so ``commit`` fails. Raises DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
+        StorageFailed, also for a missing file. A ``node_key`` of None accepts any node's store. After a crash the
+        record log is replayed into a copy of both files, in the system's temporary directory.
         """
         lock = DirectoryLock(directory, name, reading=True)
         connections: list[Connection] = []
@@ -396,14 +398,14 @@ class Store:
     def commit(self, records: Sequence[Record]) -> None:
         """Make a group of records durable: those of the chain in one transaction, then the votes in another.
 
-        Returns after both are synced. StorageFailed or DamagedStore when they cannot be, and from then on always.
-        Records that are already there change nothing. It is a broken invariant (AssertionError, nothing is written) to
-        contradict a vote or a final block, or to call a block final whose parent, bytes or batches are not stored.
+        Returns after both are synced. A failure raises StorageFailed or DamagedStore, as does every later call.
+        Existing records are ignored. It raises AssertionError and writes nothing if a record contradicts a vote or a
+        final block, or finalises a block whose parent, bytes or batches are not stored.
         """
         self._writer.commit(records)
 
     def start_log(self) -> None:
-        """Create the record log for ``append``. Older programs refuse the directory until ``stop_log`` or ``close``."""
+        """Create the record log for ``append``. Older releases refuse the directory until ``stop_log`` or ``close``."""
         self._writer.start_log()
 
     def append(self, records: Sequence[Record]) -> None:
@@ -441,13 +443,13 @@ class Store:
 
     @property
     def transferred(self) -> int:
-        """How many of those groups reads can see."""
+        """The number of appended groups that have been transferred, and so are visible to reads."""
         return self._writer.transferred
 
     # Pruning
 
     def begin_at(self, height: int, records: Sequence[Record]) -> None:
-        """Make the block of a proved snapshot the first one of a store without final blocks, whole or not at all."""
+        """Atomically make a proved snapshot's block the first block of a store that has no final blocks."""
         self.transfer()
         assert not self.final_height, "a snapshot would leave a gap above the stored blocks"
         with self._writer.changing(), self._chain.transaction():
@@ -464,7 +466,7 @@ class Store:
         self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
 
     def move_anchor(self, height: int) -> None:
-        """Let a newer snapshot, which the caller has proved, stand for the pruned blocks."""
+        """Make a newer snapshot the anchor for the pruned blocks. The caller has proved it."""
         with self._writer.changing(), self._chain.transaction():
             pruning.set_anchor(self._chain, height)
         self.anchor_height = height
@@ -485,7 +487,7 @@ class Store:
                 pruning.allow_shrinking(file)
 
     def is_below_pruned_votes(self) -> bool:
-        """Whether ``chain.db`` was set back to views in which this node no longer knows what it voted."""
+        """Return whether ``chain.db`` was rolled back to views whose votes have been pruned."""
         floor = pruning.number_in(self._votes, "floor")
         return bool(floor) and self._final_view() < floor
 
@@ -717,7 +719,7 @@ class Store:
         return StoredBlock(block.height, block_id, block.data, self._finalisation(self._reader, block_id))
 
     def batch(self, digest: bytes) -> bytes | None:
-        """The signed batch of a digest."""
+        """Return the signed batch with this digest, if it is stored."""
         if self._was_never_stored(digest):
             return None
         row = self._reader.row(BATCHES.select + "WHERE digest = ?", (digest,))
@@ -731,7 +733,7 @@ class Store:
     def certificate(
         self, kind: int, *, block: bytes | None = None, view: int | None = None
     ) -> CertificateRecord | None:
-        """A certificate by its block or by its view; the one of the highest view where several fit."""
+        """Return a certificate by its block or its view. If several match, return the one with the highest view."""
         assert (block is None) != (view is None), "a certificate is asked for by block or by view"
         if block is not None:
             condition, key = "WHERE kind = ? AND block = ? ", block
@@ -754,7 +756,7 @@ class Store:
         return None if row is None else _certificate(row)
 
     def verify(self) -> Iterator[Finding]:
-        """Read every row of both files and yield what is wrong. Commits may go on meanwhile."""
+        """Read every row of both files, and yield the faults found. Commits may continue meanwhile."""
         yield from findings_of(self._votes)
         yield from findings_of(self._reader)
 
@@ -797,8 +799,8 @@ def _newest_with(
 def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> bytes | None:
     """The newest final block in a directory that no node has open; None if there is none. Nothing in it changes.
 
-    Without ``is_final``, the newest of the blocks that are stored and not final yet.
-    DirectoryInUse, DamagedStore, UnknownFormat or StorageFailed.
+    Without ``is_final``, the newest of the blocks that are stored and not final yet. Raises DirectoryInUse,
+    DamagedStore, UnknownFormat or StorageFailed.
     """
     if not (directory / CHAIN_FILE).exists():
         return None
@@ -824,7 +826,7 @@ def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> byt
 def verify_directory(directory: Path, *, name: str) -> Iterator[Finding]:
     """Like ``Store.verify``, for a directory that no node has open, even one that ``Store.open`` refuses as damaged.
 
-    DirectoryInUse while a node runs, UnknownFormat for files of another program. Nothing in it changes.
+    Raises DirectoryInUse while a node runs, and UnknownFormat for foreign files. Nothing is written.
     """
     with translated(str(directory)):
         lock = DirectoryLock(directory, name, reading=True)

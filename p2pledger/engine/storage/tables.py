@@ -1,7 +1,7 @@
 """The tables of the two files, and the checksum that every row carries.
 
-``chain.db`` holds what peers can give again; ``votes.db`` holds what nobody else knows. Two files, so that a damaged
-block log can be rebuilt while the promises survive.
+``chain.db`` holds data that peers can resupply, and ``votes.db`` the node's own votes. So a damaged block log can be
+rebuilt without losing the votes.
 
     chain.db    batches, blocks, certificates, finals, receipts     and two small sets of what is still open:
                 open_batches (held, in no final block), open_blocks (stored, not final)
@@ -77,7 +77,7 @@ def from_u64(column: bytes) -> int:
 
 
 def turn_name(epoch: int) -> str:
-    """The entry of ``meta`` with the proof of an epoch's validators. Older programs pass over such entries."""
+    """Return the name of the ``meta`` entry with an epoch's validator-set proof. Older releases ignore such entries."""
     return f"turn {epoch:020d}"
 
 
@@ -152,13 +152,13 @@ class Table:
         object.__setattr__(self, "replace", f"INSERT OR REPLACE INTO {self.name} ({names}) VALUES ({marks})")
 
     def seal(self, *columns: Column) -> tuple[Column, ...]:
-        """The columns and their checksum, as ``insert`` and ``replace`` want them."""
+        """Return the columns with their checksum appended, ready for ``insert`` or ``replace``."""
         assert len(columns) == len(self.columns)
         assert _TYPES.issuperset(map(type, columns)), "another type would come back as one of these"
         return (*columns, checksum(self.name, columns))
 
     def is_intact(self, row: Sequence[Column]) -> bool:
-        """Whether a row of ``select`` is what was written."""
+        """Return whether a row from ``select`` matches its checksum."""
         return bool(row[-1] == checksum(self.name, row[:-1]))
 
     def row_name(self, row: Sequence[Column]) -> str:
@@ -166,14 +166,14 @@ class Table:
         return f"{self.noun} {row_name(row[: self.key_width])}"
 
     def open(self, row: Sequence[Column]) -> tuple[Column, ...]:
-        """The columns of a row of ``select``. DamagedStore unless it is what was written."""
+        """Return a row from ``select`` without its checksum. Raises DamagedStore if the checksum does not match."""
         if not self.is_intact(row):
             raise damage(self.file, self.name, f"{self.row_name(row)} is damaged", "its checksum does not match")
         return tuple(row[:-1])
 
 
 def _table(file: str, name: str, noun: str, columns: dict[str, str], key_width: int, *, also: str = "") -> Table:
-    """``also`` are further constraints; the key is the primary key."""
+    """Define a table whose first ``key_width`` columns are the primary key. ``also`` has further SQL constraints."""
     declared = ", ".join(f"{column} {kind} NOT NULL" for column, kind in columns.items())
     key = ", ".join(list(columns)[:key_width])
     create = f"CREATE TABLE {name} ({declared}, checksum BLOB NOT NULL, PRIMARY KEY ({key}){also})"

@@ -1,4 +1,4 @@
-"""Reads every row of a store and says what is wrong, row by row.
+"""Reads every row of a store, and reports each fault.
 
 Beyond the checksums it asks whether rows agree with each other: a block's bytes hash to its id and carry its height,
 view and parent; final blocks follow each other; every batch that a final block orders is there; and what is not
@@ -37,7 +37,7 @@ _CHUNK_ROWS: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that is wrong: in which file and table (empty: the file itself), which row, and what about it."""
+    """One fault: its file, table (empty for the file itself), row and description."""
 
     file: str
     table: str
@@ -50,7 +50,7 @@ class Finding:
 
 
 def block_of(row: Sequence[Column]) -> Block:
-    """The block of a row of BLOCKS. DamagedStore unless row and bytes are intact and say the same."""
+    """Decode a row of BLOCKS. Raises DamagedStore if it is damaged, or its columns disagree with the block."""
     return decoded_block(BLOCKS.open(row))
 
 

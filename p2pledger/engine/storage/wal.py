@@ -1,15 +1,15 @@
-"""What a crash left at the end of a SQLite write-ahead log.
+"""Tells an interrupted write from corruption in a SQLite write-ahead log.
 
-SQLite reads its log up to the last commit whose frames all carry the right running checksum, and forgets the rest
-without a word. That is right for a write that was interrupted: nobody was told that it is durable. It is wrong
-for a log that was damaged in its middle: all later commits would be gone, votes among them. So the log is read here
-once before SQLite opens it, by the rules of SQLite's file format document, section 4:
+SQLite reads its log up to the last commit whose frames all carry the right running checksum, and silently discards the
+rest. That is right for a write that was interrupted: nobody was told that it is durable. It is wrong for a log that was
+damaged in its middle: all later commits would be gone, votes among them. So the log is read here once before SQLite
+opens it, by the rules of SQLite's file format document, section 4:
 
     header  magic, version, page size, checkpoint number, salt 1, salt 2, checksum (2 words)         32 bytes
     frame   page number, pages after commit (0: no commit), salt 1, salt 2, checksum (2 words)       24 bytes, a page
 
-What can be lost *innocently* is only the one transaction that was being written: the next one begins after the sync of
-the one before. Hence, past the first bad frame and among frames of the same salt,
+A crash can lose only the transaction that was being written, since each begins after the previous one is synced. Hence,
+past the first bad frame and among frames of the same salt,
 
     nothing          the log is whole
     at most 1 commit an interrupted write, rolled back, said in a note
@@ -31,7 +31,7 @@ __all__ = ["WalTail", "inspect_wal"]
 _HEADER: Final = struct.Struct(">IIIIIIII")
 _FRAME: Final = struct.Struct(">IIIIII")
 _MAGIC: Final = 0x377F0682
-"""The lowest bit says whether checksums read big-endian words."""
+"""The log's magic number. Its lowest bit says whether checksums use big-endian words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +45,12 @@ class WalTail:
 
     @property
     def is_damaged(self) -> bool:
-        """Committed data cannot be read any more."""
+        """Whether committed data are unreadable."""
         return self.header_is_damaged or self.lost_commits > 1
 
     @property
     def is_interrupted(self) -> bool:
-        """The last write did not end."""
+        """Whether the last write was interrupted, with no other damage."""
         return self.lost_frames > 0 and not self.is_damaged
 
 
@@ -62,7 +62,7 @@ def _running_checksum(data: bytes, order: str, first: int, second: int) -> tuple
 
 
 def inspect_wal(path: Path) -> WalTail:
-    """Read a log that no process has open. A missing or an empty one is whole. OSError as the disk gives it."""
+    """Inspect a log that no process has open. A missing or empty one counts as intact. Disk errors raise OSError."""
     try:
         file = path.open("rb")
     except FileNotFoundError:

@@ -36,7 +36,7 @@ _MAX_RECENT_VOTES: Final = 2_048
 
 
 class Writer:
-    """Any thread may call. Without ``start_log``, ``append`` is ``commit``.
+    """The thread-safe writer of a store. Without ``start_log``, ``append`` is ``commit``.
 
     ``appended`` counts the groups that went into the log, and ``transferred`` those of them that the databases hold.
     """
@@ -49,7 +49,7 @@ class Writer:
         self._is_closed = False
         self._log: LogWriter | None = None
         self._backlog: list[tuple[Cursor, tuple[Record, ...]]] = []
-        """Appends add at the end and transfers delete at the front; each is one atomic operation."""
+        """The groups not yet transferred. Appends add at the end and transfers delete at the front, each atomically."""
         self._cursor = Cursor()
         self._final_height = self._stored_height = 0
         """The heights of the newest final block that this writer has put into the log, and into ``chain.db``."""
@@ -69,7 +69,7 @@ class Writer:
 
     @contextmanager
     def changing(self) -> Iterator[None]:
-        """Write to the databases in turn with transfers."""
+        """Hold the write lock, for a direct change to the databases between transfers."""
         with self._writing:
             self._require_usable()
             try:
