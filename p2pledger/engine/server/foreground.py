@@ -56,7 +56,7 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
             runner.on_stop = server.stop
             runner.started()
 
-    runner = Runner("node")  # The node opens its monitoring address itself, once it has locked its directory.
+    runner = Runner("node")  # `serve` opens the monitoring address, also for nodes that have no runner.
     prepare_process()
     gc.freeze()  # Nothing that is imported is garbage.
     runner.run(run)

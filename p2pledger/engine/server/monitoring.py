@@ -119,6 +119,7 @@ class Probe:
         self._started_s = time.time()
         self._check: Callable[[], Awaitable[Status]] | None = None
         self._measure: Callable[[Metrics], None] = lambda metrics: None
+        self._is_stopping = False
 
     def watch(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
         """Set the functions for status and metrics.
@@ -127,7 +128,13 @@ class Probe:
         """
         self._check, self._measure = check, measure
 
+    def stop(self) -> None:
+        """Report ``stopping`` from here on, without asking the service, which may have closed its files."""
+        self._is_stopping = True
+
     async def status(self) -> Status:
+        if self._is_stopping:
+            return Status("stopping", "it finishes its work")
         if self._check is None:
             return Status("starting", "it has not finished its start")
         with trio.move_on_after(_CHECK_WITHIN_S):
@@ -140,5 +147,6 @@ class Probe:
         metrics.add("service_state", "1 for its current state.", {label_set(service=self.name, state=status.state): 1})
         metrics.add("start_time_seconds", "Unix time of its start.", self._started_s, "process_")
         metrics.add_process(status.is_healthy, self.logged, time.process_time(), resident_mib())
-        self._measure(metrics)
+        if not self._is_stopping:
+            self._measure(metrics)
         return metrics

@@ -77,6 +77,7 @@ class Runner:
 
     def _stop(self, number: signal.Signals) -> None:
         self.stopped_by = self.stopped_by or number
+        self.probe.stop()
         _notify("STOPPING=1")
         self.on_stop()
 

@@ -77,6 +77,7 @@ from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild, wanted_rebuild
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -129,12 +130,14 @@ async def serve(
         clock = Clock() if unix_time is None else Clock(unix_time)
         probe = probe or Probe("node")
         opening = (with_contacts(config), journal, clock, or_default(application), make_peer)
-        async with opened_node(*opening, awaits_peers=awaits_peers, probe=probe) as node:
+        async with AsyncExitStack() as stack:
+            if config.metrics:  # First, since a rebuild or a replay may be long, and the node is alive meanwhile.
+                await _open_probe(config, probe, stack)
+            node = await stack.enter_async_context(opened_node(*opening, awaits_peers=awaits_peers))
+            stack.callback(probe.stop)
             # From here on the contacts change, and the attendant says whom to call.
-            with closing(Poller()) as poller:
-                await replace(node, config=replace(config, listen_port=node.config.listen_port)).run(
-                    poller, probe, task_status
-                )
+            node = replace(node, config=replace(config, listen_port=node.config.listen_port))
+            await node.run(stack.enter_context(closing(Poller())), probe, task_status)
     except BaseExceptionGroup as group:
         # Exactly one reason is an answer; anything else is a bug, and its traceback is kept.
         error = _only_reason(group)
@@ -152,6 +155,17 @@ async def serve(
         raise
     finally:
         journal.close()
+
+
+async def _open_probe(config: ServerConfig, probe: Probe, stack: AsyncExitStack) -> None:
+    from p2pledger.engine.server.endpoints import serving_probe  # Other nodes start sooner without HTTP.
+
+    try:
+        await stack.enter_async_context(serving_probe(config.metrics, probe))
+    except P2PLedgerError:  # Name the cause if `node report-stop` or this very node has the port.
+        require_no_stop(config.directory)
+        DirectoryLock(config.directory, config.name).release()
+        raise
 
 
 def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | None:
@@ -394,10 +408,9 @@ async def opened_node(
     make_peer: MakePeer | None,
     *,
     awaits_peers: bool = False,
-    probe: Probe | None = None,
 ) -> AsyncIterator[OpenNode]:
     """Open the node in a directory, and restore its final state. Damage is repaired on the way."""
-    opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers, probe)
+    opening = partial(_opened_node, config, journal, clock, application, make_peer, awaits_peers)
     async with AsyncExitStack() as stack:
         try:
             node = await stack.enter_async_context(opening())
@@ -416,7 +429,6 @@ async def _opened_node(
     application: Application[Any],
     make_peer: MakePeer | None,
     awaits_peers: bool,
-    probe: Probe | None,
 ) -> AsyncIterator[OpenNode]:
     require_no_stop(config.directory)
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
@@ -435,10 +447,6 @@ async def _opened_node(
         opened.push_async_callback(stop_signers, [keypair])
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal, has_peers))
-        if probe and config.metrics:  # Before the replay, which may be long: the node is alive meanwhile.
-            from p2pledger.engine.server.endpoints import serving_probe  # Other nodes start sooner without HTTP.
-
-            await opened.enter_async_context(serving_probe(config.metrics, probe))
         signer = None
         if keypair.is_external:
             from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.

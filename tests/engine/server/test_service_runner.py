@@ -6,17 +6,22 @@ import os
 import signal
 import socket
 from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
 
 import pytest
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from p2pledger.engine.rpc.staleness import accept
+from p2pledger.engine.server import serve
 from p2pledger.engine.server.monitoring import Probe, blocked, label_set, ledger_faults, serving
 from p2pledger.engine.server.runner import Runner
+from p2pledger.engine.server.safety_stop import record_stop
 from p2pledger.engine.signers import passphrases
 from p2pledger.primitives.errors import P2PLedgerError, leaves
 from p2pledger.primitives.responses.freshness import Staleness
+from tests.engine.server.small_node import genesis_of, make_directory, running
 
 
 @pytest.fixture
@@ -126,3 +131,52 @@ async def test_a_ledger_that_fails_hangs_or_is_stale_is_named(autojump_clock) ->
     }
     (probe := Probe("sample")).watch(trio.sleep_forever, print)
     assert (await probe.status()).state == "blocked"
+
+
+def test_a_service_that_finishes_its_work_is_live_and_not_ready(port: int) -> None:
+    runner, asked, seen = Runner("sample", f"127.0.0.1:{port}"), trio.Event(), []
+
+    async def check():
+        return serving()
+
+    async def work() -> None:
+        runner.probe.watch(check, pytest.fail)
+        runner.on_stop = asked.set
+        signal.raise_signal(signal.SIGTERM)
+        await asked.wait()
+        signal.raise_signal(signal.SIGINT)  # A second signal does not cut the work short.
+        seen.extend([(await get(port, path))[0] for path in ("/live", "/ready", "/metrics")])
+
+    runner.run(work)
+    assert (seen, runner.stopped_by) == ([200, 503, 200], signal.SIGTERM)
+
+
+async def test_a_node_is_live_while_it_opens_its_store(port: int, tmp_path: Path, monkeypatch) -> None:
+    """Rebuilding a large store takes longer than any probe waits."""
+    module, seen = import_module("p2pledger.engine.server.serve"), []
+    open_store = module.open_salvaging
+
+    def open_slowly(*arguments, **options):
+        seen.extend(trio.from_thread.run(get, port, path)[0] for path in ("/live", "/ready"))
+        return open_store(*arguments, **options)
+
+    monkeypatch.setattr(module, "open_salvaging", open_slowly)
+    async with running(make_directory(tmp_path, genesis_of(1), 0, metrics=f"127.0.0.1:{port}")):
+        assert seen == [200, 503]
+
+
+async def test_a_node_names_the_cause_of_a_taken_metrics_port(port: int, tmp_path: Path) -> None:
+    config, codes = make_directory(tmp_path, genesis_of(1), 0, metrics=f"127.0.0.1:{port}"), []
+
+    async def start() -> None:
+        with pytest.raises(P2PLedgerError) as caught:
+            await serve(config)
+        codes.append(caught.value.code)
+
+    async with running(config):
+        await start()
+    with socket.create_server(("127.0.0.1", port)):
+        await start()
+        record_stop(config.directory, "finality_violated", "two final blocks")
+        await start()
+    assert codes == ["directory_in_use", "cannot_listen", "safety_stop"]
