@@ -146,7 +146,7 @@ def export(
             **({"every_s": every_s} if every_s else {}),
         }
         start = partial(following.follow, folder, out, names, hold=not no_hold, take_over=take_over, **settings)
-        report(start, folder, metrics, as_json=as_json)
+        report(start, metrics, as_json=as_json)
         return
     if every_s or once or no_hold or take_over or metrics or re.match(r"\w+://", str(out)):
         raise InvalidInput("--every, --once, --no-hold, --take-over, --metrics and s3:// need --follow", code="usage")

@@ -193,8 +193,9 @@ def test_prometheus_scrapes_every_service_and_readiness_follows_the_node(market:
     os.kill(hung.process.pid, signal.SIGSTOP)
     try:
         assert services.stop("node") == 0
-        services.await_state("blocked", "web", "export")
-        eventually(lambda: alerted("ServiceNotReady") == {"web", "export", "fix", "relay", "keeper"})
+        services.await_state("blocked", "web")
+        services.await_state("serving", "export")  # It has exported every block of its node.
+        eventually(lambda: alerted("ServiceNotReady") == {"web", "fix", "relay", "keeper"})
         eventually(lambda: alerted("NodeDown") == {"node"})
     finally:
         os.kill(hung.process.pid, signal.SIGCONT)
