@@ -73,6 +73,7 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
     [
         ("institution.address=", "needs institution.address"),
         ("replicas=2", "replicas"),
+        ("institution.roles=null", "roles"),
         ("node.settings.listen_port=1", "listen_port is set by the chart"),
         ("web.enabled=true,node.settings.index=false", "web needs node.settings.index"),
         ("fix.enabled=true", "fix.secret is required"),
@@ -83,6 +84,15 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
 def test_bad_values_are_refused_by_name(tmp_path: Path, settings: str, sentence: str) -> None:
     done = helm(tmp_path, "template", "bad", CHART, f"--set=institution.name=A,institution.address=a:1,{settings}")
     assert (done.returncode, sentence in done.stderr) == (1, True), done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("helm") is None, reason="no helm here: conda-forge has kubernetes-helm")
+def test_a_node_needs_no_resource_limits(tmp_path: Path) -> None:
+    done = helm(
+        tmp_path, "template", "a", CHART, "--set=institution.name=A,institution.address=a:1,node.resources=null"
+    )
+    assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.slow
@@ -103,9 +113,8 @@ def test_a_test_network_settles_the_trades_of_its_parallel_job(plane: ControlPla
     for node in nodes:
         node.prepare()
         node.start("node")
+        node.await_probes("node")  # A rolling update waits like this, also if the other validators are down.
     generators[0].start("load")
-    for node in nodes:
-        node.await_probes("node")
     generators[1].wait("load")
     log = generators[0].wait("load")
     merged = json.loads(log.splitlines()[-1])
@@ -117,6 +126,12 @@ def test_a_test_network_settles_the_trades_of_its_parallel_job(plane: ControlPla
     again.prepare()
     again.start("node")
     assert "voting" in again.run("p2pledger node status --wait 90")
+
+    old = plane.named("pods")["net-0"]["metadata"]["labels"]
+    plane.install("net", {"testNetwork": {"load": load}, "node": {"settings": {"workers": 1}}}, shipped)
+    new = plane.named("statefulsets", "apis/apps/v1")["net"]["spec"]["template"]["metadata"]["labels"]
+    selector = plane.named("services")["net"]["spec"]["selector"]  # The next load finds only the new validators.
+    assert [selector.items() <= labels.items() for labels in (old, new)] == [False, True]
 
 
 @pytest.mark.slow
@@ -197,6 +212,9 @@ def test_an_institution_founds_a_network_and_runs_every_service(plane: ControlPl
     pod.run("p2pledger node clear-stop --yes")
     pod.await_probes("node")
     pod.stop("node")
+
+    forgotten = helm(plane.home, "upgrade", "alpha", CHART, "--values", plane.home / "values.json")
+    assert (forgotten.returncode, "would stop the node" in forgotten.stderr) == (1, True)
 
     shutil.rmtree(pod.home / "data/institution")
     assert "the volume has no keys" in pod.prepare(code=1)

@@ -18,6 +18,17 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/*
+The labels of the node pods that get a name in the DNS. In a test network, only pods with the current values do, so
+that the load does not begin on validators that an upgrade is about to replace.
+*/}}
+{{- define "p2pledger.current" -}}
+{{ include "p2pledger.selector" (list . "node") }}
+{{- if .Values.testNetwork.enabled }}
+checksum/values: {{ list .Chart.AppVersion (omit .Values "testNetwork") | toJson | sha256sum | trunc 16 | quote }}
+{{- end }}
+{{- end }}
+
 {{/* Takes the root and a suffix of the name. */}}
 {{- define "p2pledger.metadata" -}}
 {{- $root := first . -}}
@@ -85,7 +96,7 @@ securityContext:
 {{- $_ := required "a validator needs institution.address" $values.institution.address }}
 {{- end }}
 {{- $_ := set $plan "institution" $values.institution }}
-{{- $_ := set $plan "genesis_hash" $values.network.genesisHash }}
+{{- $_ := set $plan "genesis_hash" ($values.network.genesisHash | default "") }}
 {{- $_ := set $plan "ledgers" (ternary $values.relay.ledgers dict $values.relay.enabled) }}
 {{- end }}
 {{- toJson $plan }}

@@ -1,3 +1,7 @@
+{{- $before := lookup "v1" "ConfigMap" .Release.Namespace (include "p2pledger.name" .) }}
+{{- if and (dig "data" "network.json" "" $before) (not (or .Values.network.file .Values.maintenance)) }}
+{{- fail "this upgrade would stop the node: pass --set-file network.file=network.json, or set maintenance=true" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "p2pledger.metadata" (list . "") | nindent 2 }}

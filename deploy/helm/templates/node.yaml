@@ -17,7 +17,7 @@ spec:
     matchLabels: {{- include "p2pledger.selector" (list . "node") | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "p2pledger.selector" (list . "node") | nindent 8 }}
+      labels: {{- include "p2pledger.current" . | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: admin
         checksum/plan: {{ include "p2pledger.plan" . | sha256sum | quote }}
@@ -59,7 +59,8 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 8
           readinessProbe:
-            httpGet: {path: /ready, port: {{ $service.metrics }}}
+            # An update waits for each new pod. In a test network, the first one may have no quorum until the others follow.
+            httpGet: {path: {{ ternary "/live" "/ready" $isTest }}, port: {{ $service.metrics }}}
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson $own.resources }}
@@ -69,7 +70,7 @@ spec:
         - name: admin
           {{- include "p2pledger.container" . | nindent 10 }}
           command: [sh, -c, "trap 'kill $!; exit 0' TERM; sleep infinity & wait"]
-          resources: {{ toJson (dict "requests" $small.requests "limits" (pick ($values.node.resources.limits | default dict) "memory")) }}
+          resources: {{ toJson (dict "requests" $small.requests "limits" (pick (($values.node.resources).limits | default dict) "memory")) }}
           {{- include "p2pledger.environment" (list . "admin" (list "ledgers" "member" "pin") list) | nindent 10 }}
       volumes: {{- include "p2pledger.volumes" . | nindent 8 }}
   volumeClaimTemplates:

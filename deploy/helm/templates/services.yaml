@@ -7,7 +7,7 @@ metadata: {{- include "p2pledger.metadata" (list . "") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "p2pledger.selector" (list . "node") | nindent 4 }}
+  selector: {{- include "p2pledger.current" . | nindent 4 }}
   ports:
     {{- range $name, $service := $services }}
     - {name: {{ $name }}-metrics, port: {{ $service.metrics }}}
