@@ -33,7 +33,7 @@ Log: TypeAlias = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 """Writes a line of the node's log: its level, its event and its fields."""
 
 StreamEntry: TypeAlias = tuple[Any, ...]
-"""It begins with the number of its transaction in the block, counted from 1; 0 means a scheduled task."""
+"""An entry of a stream. It begins with its transaction's number in the block, from 1, or 0 for a scheduled task."""
 
 
 class NoAnswer(Exception):
@@ -62,8 +62,8 @@ class Effort(Enum):
 class LogHead(NamedTuple):
     """The row that commits to a proved log (``network/proved_logs.py``), and where its entries are.
 
-    Each batch with an entry contains the bytes ``marker``. The log began in the block of ``first_height``, and the
-    other two heights are its last two blocks with entries, or 0.
+    Each batch with an entry contains the bytes ``marker``. The log began in the block of ``first_height``, and
+    ``previous_height`` and ``last_height`` are its last two blocks with entries, or 0.
     """
 
     table: int
@@ -111,7 +111,7 @@ class Access(Protocol):
 
     @property
     def reads_all(self) -> bool:
-        """Whether it may have whole batches, receipts and snapshots."""
+        """Whether the client may read whole batches, receipts and snapshots."""
 
     def refusal(self, what: str) -> NotEntitled:
         """Return the error for a request that needs full read access."""
@@ -120,7 +120,9 @@ class Access(Protocol):
         """Raise NotEntitled if single rows of this table are never served."""
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
-        """Raise NotEntitled unless it may have these proofs: (table, key, the key of the row that the proof shows)."""
+        """Raise NotEntitled unless the client may have these proofs: (table, key, key of the row
+        that the proof shows).
+        """
 
 
 AccessT = TypeVar("AccessT", bound=Access)
@@ -150,19 +152,20 @@ class Application(Protocol[AccessT]):
         """Return when this state needs a block even without transactions; None if never."""
 
     def next_milestone_ms(self, state: Readable, time_ms: int) -> int | None:
-        """Return the time of the next block that a jump of a development cluster's clocks must not pass over."""
+        """Return the time of the next block that must not be skipped when a development cluster's clocks jump."""
 
     # Clients
 
     @property
     def query_kinds(self) -> Collection[str]:
-        """The queries that it answers, beside those of ``network/queries.py``."""
+        """The query kinds that the application answers, in addition to those of ``network/queries.py``."""
 
     def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
         """Return the admission check of a network that is not public. ``serves_parties`` is the node's setting."""
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
-        """Return hashes of the rows behind the gatekeeper, and behind ``access``. Either is empty if it cannot change.
+        """Return a hash of the rows that the gatekeeper reads, and one of the rows that ``access`` reads. Either is
+        empty if it cannot change.
 
         A node checks its open sessions again when a block changes one.
         """

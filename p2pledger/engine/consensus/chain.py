@@ -1,10 +1,10 @@
 """The chain family: a tree of sealed blocks, of which the heaviest chain is followed. Messages in, effects out.
 
-One engine for work, stake, delegates and authorities; who may write a block, and what it weighs, a *rule* says
-(``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``). The engine knows references and what the node answers about who may
-build on an executed block (``eligibility.py``); it never sees accounts.
+One engine serves work, stake, delegates and authorities. A *rule* decides who may produce a block, and its weight
+(``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``). The engine sees only block references, and the eligible producers
+that the node reports for an executed block (``eligibility.py``); it never sees accounts.
 
-The way of a block from a peer, each step only if the one before went well:
+A peer's block must pass these steps in order:
 
     form        constants, slot and time, the form of the proof; then the seal (of a fetched branch all in one go)
     place       its parent is in the tree and executed; until then it waits among the orphans, which are bounded
@@ -12,22 +12,22 @@ The way of a block from a peer, each step only if the one before went well:
     content     the node: batches held and checked, roots right (``Check`` and ``Checked``)
     execution   ``Accepted``; the node executes it and says ``Executed``; now others may stand on it, and it may win
 
-**Fork choice** is among executed blocks: the greatest total weight from the last final block on; of equal ones the one
-that was there first. Where blocks confirm ranges (``confirmation.py``) a higher justified block comes before weight.
-Whoever is heavier by one block takes over, however deep the fork: ``HeadMoved`` names the last common block.
+**Fork choice** is among executed blocks: the greatest total weight from the last final block on; on a tie, the first to
+arrive. Where blocks confirm ranges (``confirmation.py``) a higher justified block comes before weight. A heavier chain
+takes over, however deep the fork: ``HeadMoved`` names the last common block.
 
 **Finality.** By depth: the block ``finality_depth`` below the head. By confirmation: what the head's chain has made
-final. The tree begins at the last final block. What leaves it out is never followed: this, and not the weight, is what
-a long-range attacker runs against. But if such a chain shows, by its headers alone, that it should have won (more work
-or stake than ours, a quorum's confirmations for another block), then the assumption of this engine is broken,
-and so is finality: ``Contradiction``, and the node stops instead of choosing silently. Weight and stake prove this only
-if our own chain is complete, so that verdict waits while the node may be catching up (``_defer_or_stop``).
+final. The tree begins at the last final block. A chain that omits it is never followed, whatever its weight, which
+defeats long-range attacks. But if such a chain shows, by its headers alone, that it should have won (more work or stake
+than ours, a quorum's confirmations for another block), then the assumption of this engine is broken, and so is
+finality: ``Contradiction``, and the node stops instead of choosing silently. Weight and stake prove this only if our
+own chain is complete, so that verdict waits while the node may be catching up (``_defer_or_stop``).
 
-**Own blocks** are asked for in their turn, or searched for (``producer.py``). They are judged like those of others
-before they are sealed, and a promise is on the disk before one leaves.
+**Own blocks** are requested in this key's slot, or mined (``producer.py``). They are validated like any other before
+they are sealed, and a promise is on disk before one is sent.
 
-What is held: the tree above the last final block, the side branches of which are bounded in number; orphans, bounded in
-bytes and per sender; identifiers of the last final blocks; a few thousand identifiers of refused blocks.
+The engine holds the tree above the last final block, with a bounded number of side branches; orphans, bounded in bytes
+and per sender; identifiers of the last final blocks; a few thousand identifiers of refused blocks.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ __all__ = ["ChainEngine", "Recovered"]
 _ORPHAN_BYTES: Final = 16_777_216
 _SENDER_BYTES: Final = 4_194_304
 _SIDE_BLOCKS: Final = 1_024
-"""The most blocks in the tree outside the head's chain; twice as many if orphans wait for them."""
+"""The maximum number of tree blocks outside the head's chain; twice as many if orphans wait for them."""
 _ALIKE: Final = 2
 """Unrequested blocks accepted from one key for one slot. Two are enough as evidence of equivocation."""
 _MOST_ALIKE: Final = 16
@@ -101,12 +101,12 @@ _MOST_DOUBLINGS: Final = 7
 _MOST_ASKED: Final = 10
 """Requests for a missing ancestor, over some minutes, before its orphans are dropped."""
 _ASKED_AT_ONCE: Final = 16
-"""Ancestors that one peer is asked for at once."""
+"""The maximum number of ancestors requested from one peer at once."""
 _LOOK_MS: Final = 1_000
 """The longest delay between scans of the orphans, when there are many and few are new."""
 _FEW: Final = 64
 _FEW_NEW: Final = 16
-"""The orphans are "many" above ``_FEW``, and the new ones are "few" below one in ``_FEW_NEW``."""
+"""Scans are throttled when there are more than ``_FEW`` orphans, and fewer than one in ``_FEW_NEW`` of them is new."""
 _WEIGHED_AT_ONCE: Final = 16
 """The most rival chains, forking below the last final block, that one scan weighs."""
 _MAX_DEFERRAL_MS: Final = 30_000
@@ -122,7 +122,7 @@ class _Deferral:
     fork: Past
     until_ms: int
     final_time_ms: int
-    """The node is catching up if its last final block is later than this time at the deadline."""
+    """If the last final block's time exceeds this at the deadline, the node counts as still catching up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,8 +130,8 @@ class Recovered:
     """The engine's initial state: the last final block, and the records stored after it.
 
     ``promises`` are this producer's own and must be complete: one that may have lost some must start with
-    ``may_produce=False``. ``blocks`` stand above the final one, in any order. ``past`` are final blocks below it,
-    rising, as far as they are at hand.
+    ``may_produce=False``. ``blocks`` are above the final one, in any order. ``past`` has the available earlier final
+    blocks, oldest first.
     """
 
     final: BlockRef
@@ -158,11 +158,11 @@ class Recovered:
 
 
 class ChainEngine(Engine):
-    """An engine of the chain family. ``ask`` gives the standing after an executed block, None for any other.
+    """An engine of the chain family. ``ask`` returns the eligible producers after an executed block, else None.
 
-    ``keypair`` None, or ``may_produce=False``, makes an observer: it follows and seals nothing. ``max_drift_ms`` is how
-    far ahead of the own clock a block's time may be. ``validators_hash``, where it is given, stands in every header.
-    ``finality_depth`` concerns rules without ranges.
+    With no ``keypair``, or ``may_produce=False``, it is an observer, and seals no blocks. ``max_drift_ms`` is how far a
+    block's time may be ahead of the local clock. If ``validators_hash`` is given, every header must carry it.
+    ``finality_depth`` applies to rules that confirm no ranges.
     """
 
     def __init__(
@@ -210,7 +210,7 @@ class ChainEngine(Engine):
         self._sealed_by: dict[tuple[bytes, int], list[TreeBlock]] = {}
         """Blocks of the tree by key and slot."""
         self._ranges_of: dict[bytes, list[tuple[int, int, TreeBlock]]] = {}
-        """Blocks of the tree by key, with the heights that they confirm, while they confirm any."""
+        """By key, its blocks in the tree that confirm heights, each with the confirmed range."""
         self._accused: set[bytes] = set()
         self._orphans = Orphans(_ORPHAN_BYTES, _SENDER_BYTES)
         """Blocks with valid seals whose parents are not executed in the tree yet."""
@@ -253,7 +253,7 @@ class ChainEngine(Engine):
 
     @property
     def head(self) -> BlockRef:
-        """The last block of the chain that is followed; ``weight`` is that chain's, from where this engine started."""
+        """The last block of the followed chain. Its ``weight`` is the chain's, counted from this engine's start."""
         return self._head.ref
 
     @property
@@ -263,7 +263,7 @@ class ChainEngine(Engine):
 
     @property
     def view(self) -> int:
-        """The current slot; where there are no slots, the height that is worked on."""
+        """The current slot; under proof of work, the height being mined."""
         return max(0, self._clock.slot(self._now_ms)) if self._rule.slotted else self._head.ref.height + 1
 
     @property
@@ -273,7 +273,7 @@ class ChainEngine(Engine):
 
     @property
     def has_work(self) -> bool:
-        """Whether anything is unfinished: always, where the rule never rests."""
+        """Whether a block is needed. It is always true for a rule that also produces blocks when idle."""
         head = self._head
         # The block after one that orders something carries its roots, so that is what must get final.
         unfinished = head.loaded_height >= max(0, self._root.ref.height)
@@ -542,9 +542,9 @@ class ChainEngine(Engine):
     def _prune_side_branches(self, newest: TreeBlock) -> None:
         """Evict the weakest leaf while there are too many side blocks. It can be fetched again if it ever wins.
 
-        A leaf that would win, or with children among the orphans, may be the tip of a long branch that is coming in,
-        so it is spared. A child is easily made up, though: beyond twice the bound the shortest branch goes, of equally
-        short ones the oldest, but never the last one that is left.
+        A leaf that would win, or with children among the orphans, may be the tip of a long branch that is coming in, so
+        it is spared. But a child is easy to fake. So beyond twice the bound the shortest branch is evicted, the oldest
+        on a tie, unless it is the only one.
         """
         excess = len(self._tree) - (self._head.ref.height - self._root.ref.height + 1) - _SIDE_BLOCKS
         if excess <= 0 or newest.ref.id not in self._tree:
@@ -626,7 +626,7 @@ class ChainEngine(Engine):
         return node.tally.justified if self._rule.ranged else 0, node.ref.weight
 
     def _choose(self, node: TreeBlock) -> None:
-        """A block was executed: it becomes the head if its chain is better than the one that is followed."""
+        """Make a newly executed block the head if its chain is better than the current one."""
         if self._rank(node) > self._rank(self._head):
             self._move_head(node, "")
 
@@ -698,7 +698,7 @@ class ChainEngine(Engine):
         self._look_for_rivals = True
 
     def _fell(self, node: TreeBlock) -> None:
-        """Takes a leaf, or a branch, out of the tree."""
+        """Remove a leaf or a branch from the tree."""
         assert node.parent is not None
         node.parent.children.remove(node)
         gone = []
@@ -897,7 +897,7 @@ class ChainEngine(Engine):
         return tree
 
     def _should_have_won(self, tree: Sequence[Header], fork: Past) -> bool | None:
-        """Return whether any path of a rival tree beats our chain; None where that cannot be told yet."""
+        """Return whether any path of a rival tree beats our chain; None if that cannot be decided yet."""
         if self._rule.ranged:
             # Less than a third of dishonest weight cannot justify anything at or above the height of our final block.
             assert isinstance(fork.note, Members)
@@ -989,7 +989,7 @@ class ChainEngine(Engine):
         return orphan is not None and orphan.block.header.time_ms <= self._now_ms
 
     def _set_timer(self, wake_at_ms: int | None) -> None:
-        """One timer for the nearest time: an own turn, a block that came early, asking again."""
+        """Set one timer for the earliest of this key's turn, an early block's slot and a repeated request."""
         times = [] if wake_at_ms is None else [wake_at_ms]
         times += [orphan.block.header.time_ms for name in self._early if (orphan := self._orphans.get(name))]
         times += self._wanted_ms.values()

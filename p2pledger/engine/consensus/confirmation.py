@@ -31,10 +31,10 @@ final and Y conflict with X, Y justified, at the same height or above (of two fi
 
 **When producers change.** Which set counts is read from the chain: the members in force at a block are those that the
 state after its parent names. A block needs its quorums *in each set in force between the last final block of its chain
-and itself*. Two conflicting chains share the set in force right above the higher one of the final blocks from which
-they count, so the argument goes through with an honest member of that set. The price is progress, never safety: if so
-many leave at once that the rest is no quorum of the old set any more, nothing new gets final until enough of them are
-back.
+and itself*. Each of two conflicting chains counts from a final block. They share the set in force just above the higher
+of these, so the argument goes through with an honest member of that set. The price is progress, never safety: if so
+many leave at once that the rest is no quorum of the old set any more, nothing new becomes final until enough of them
+are back.
 
 A range that overlaps another one of the same key convicts its signer (``chain/evidence.py``), so an attack on
 finality can be punished: two conflicting final blocks show that 1/3 of the weight broke one of the two promises.
@@ -56,16 +56,16 @@ from p2pledger.primitives.chain.blocks import Header
 __all__ = ["Tally"]
 
 _MAX_RIVAL_RANGES: Final = 16
-"""The most ranges of one key, the newest, that count on a rival's path. Honest keys rarely leave gaps."""
+"""How many of a key's newest ranges count on a rival's path. Honest keys rarely leave gaps."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tally:
     """The confirmations on one chain above its last final block.
 
-    ``ranges`` holds, by key, the heights that it confirmed on this chain as (first, last), rising, with gaps between;
-    ``sets`` the members in force, each with the first height at which it was; ``candidates`` the justified heights that
-    are not final yet, rising, each with the height of the block that completed it.
+    ``ranges`` maps each key to its confirmed heights, as ascending, non-adjacent (first, last) pairs. ``sets`` has the
+    member sets in force, each with its first height. ``candidates`` has the justified heights that are not final,
+    ascending, each with the height of the block that justified it.
     """
 
     final: int
@@ -120,7 +120,9 @@ class Tally:
         return self
 
     def _enough(self, height: int, reaching: int) -> bool:
-        """Whether in every set that counts a quorum has a range without a gap from ``height`` to ``reaching``."""
+        """Return whether, in each applicable member set, a quorum has confirmed all heights from ``height`` to
+        ``reaching``.
+        """
         supporters = {
             key
             for key, held in self.ranges.items()
@@ -136,7 +138,7 @@ class Tally:
 def is_rival_justified(tree: Iterable[Header], rule: Rule, members: Members, min_height: int) -> bool:
     """Return whether a quorum confirms a block at ``min_height`` or above on one path of a tree, listed depth first.
 
-    The headers are not validated, so the work for each is bounded, which that of a ``Tally`` is not.
+    The headers are not validated, so unlike ``Tally`` this bounds the work per header.
     """
     weights, quorum = dict(members.seats), members.quorum
     path: list[Mapping[bytes, tuple[tuple[int, int], ...]]] = [{}]

@@ -1,20 +1,20 @@
 """Delegated proof of stake: stake elects delegates, who write blocks in an order that is shuffled each round.
 
 D. Larimer, "Delegated Proof-of-Stake" (BitShares, 2014); confirmations as in EOS. The election, the penalties and the
-shuffle are the ledger's (``ledger/elections/dpos.py``); here stands what a block must show. Slot s belongs to one
+shuffle are the ledger's (``ledger/elections/dpos.py``); this module checks a block's proof. Slot s belongs to one
 delegate, ``producer(s)`` in the state after the parent: nobody else may use it, so a silent delegate costs a slot and
-no more. Each block weighs 1; what is justified comes first (``confirmation.py``).
+no more. Each block weighs 1; a higher justified block takes precedence over weight (``confirmation.py``).
 
 **Nobody knows the order of a round early.** The proof is the canonical array ``[confirm_from, commitment, reveal]``.
 With its block in a round a delegate commits to a secret, ``H("p2pl.cm1" || secret)``, and opens what it committed to
 two rounds before; the secrets opened in a round seed the order of the next. When the first secret of a round is opened
-all commitments are final or nearly so, and who commits does not know what the others have committed to. The last one to
-open knows all other secrets and chooses between two orders: with its secret, or without. So each delegate that
-withholds its secret gains at most one bit, and it can only withhold by leaving its slot empty, which the ledger
-punishes: a block that owes a secret and does not open it is refused.
+all commitments are final or nearly so, and no delegate knows the others' secrets when it commits. The last one to open
+knows all other secrets and chooses between two orders: with its secret, or without. So each delegate that withholds its
+secret gains at most one bit, and it can only withhold by leaving its slot empty, which the ledger punishes: a block
+that owes a secret and does not open it is refused.
 
 The secrets are derived from the delegate's key and the slot in which they are committed to, so a crash loses none:
-``secret = H("p2pl.cm1" || key seed || network || slot)``; nobody without the key can tell them from chance.
+``secret = H("p2pl.cm1" || key seed || network || slot)``; nobody without the key can tell them from random bytes.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ def commitment_to(secret: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class DposProof:
-    """``commitment`` has 32 bytes; ``reveal`` 32, or none where nothing is due."""
+    """A delegate's block proof.
+
+    ``commitment`` has 32 bytes, and so has ``reveal``, which is empty if no secret is due.
+    """
 
     confirm_from: int
     commitment: bytes
@@ -56,7 +59,7 @@ class DposProof:
 
     @classmethod
     def decode(cls, data: bytes) -> DposProof:
-        """PeerFault for bad form."""
+        """Decode a proof. Raises PeerFault if it is malformed."""
         fields = Fields(decode(data, limit_bytes=MAX_PROOF_BYTES, what="proof"), what="proof", count=3)
         proof = cls(fields.integer("confirm_from"), fields.binary("commitment"), fields.binary("reveal"))
         if len(proof.commitment) not in (0, 32) or len(proof.reveal) not in (0, 32):
@@ -136,7 +139,7 @@ class DposRule:
         return tagged_hash(COMMITMENT_TAG, keypair.seed + self._network_id + slot.to_bytes(8, "big"))
 
     def _opened(self, due: bytes, slot: int, keypair: Keypair) -> bytes:
-        """Return the secret of this key's commitment. Without one, as when it was made elsewhere, the slot is lost."""
+        """Return the secret behind this key's commitment; empty if it is unknown here, and the slot is then lost."""
         for earlier in range(slot - 1, max(-1, slot - 1 - _SLOTS_SEARCHED), -1):
             secret = self._secret(earlier, keypair)
             if commitment_to(secret) == due:

@@ -32,10 +32,11 @@ class PowStanding:
 
 @dataclass(frozen=True, slots=True)
 class PosStanding:
-    """``base_target`` for each unit of coin-age, and the modifier (32 bytes) that the kernels of the block above hash.
+    """The state that proof of stake needs: the target per unit of coin-age, and the next block's kernel modifier (32
+    bytes).
 
-    ``stake`` finds a row by its identifier (32 bytes), ``stakes_of`` all rows of a key, in the order of identifiers.
-    ``total_stake`` sums all rows, or gives None if they are too many.
+    ``stake`` finds a row by its identifier (32 bytes). ``stakes_of`` returns a key's rows, ordered by identifier.
+    ``total_stake`` sums all rows, or returns None if there are too many.
     """
 
     base_target: int
@@ -48,10 +49,10 @@ class PosStanding:
 
 @dataclass(frozen=True, slots=True)
 class DposStanding:
-    """``delegates``: the keys, sorted, that are active at the block above.
+    """The state that delegated stake needs. ``delegates`` are the sorted keys that are active for the next block.
 
-    ``producer`` names the delegate of a later slot. ``reveal_due`` gives, for a key and a later slot of its own, the
-    commitment (32 bytes) that the key has to open there, None where nothing is due.
+    ``producer`` returns the delegate of a later slot. ``reveal_due`` returns the commitment (32 bytes) that a key must
+    open in one of its later slots, or None.
     """
 
     delegates: tuple[bytes, ...]

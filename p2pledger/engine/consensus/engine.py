@@ -1,21 +1,20 @@
 """The interface of every consensus engine: it takes inputs and returns effects.
 
 An engine never reads a clock, never touches a disk or a socket, and never sees a transaction or an account. It is told
-the time and what happened; it answers with effects **in the order in which they must be obeyed**: a vote is persisted
-before it is sent. The node (``engine.node``) carries the effects that concern the ledger (``Check``, ``Build``,
-``Notarised``, ``Finalised``); the shell carries the rest (``Persist``, ``Broadcast``, ``Send``).
+the time and what happened; it answers with effects **in the order in which they must be executed**: a vote is persisted
+before it is sent. The node (``engine.node``) executes the effects that concern the ledger (``Check``, ``Build``,
+``Notarised``, ``Finalised``); the shell executes the rest (``Persist``, ``Broadcast``, ``Send``).
 
-The node's side of the bargain:
+The node's obligations:
 
 * ``Check(block)`` asks whether a proposed block may be voted for: every referenced batch held, checked and durable,
   the parent executed, roots and time right. The node answers with ``Checked(view, id, ok)`` once it knows; a block
   whose batches are still on their way simply has no answer yet.
 * ``Build(view, parent, needed)`` asks the leader's node for a block on ``parent``. It answers with ``Built(block)``, at
-  once or later (the parent may still be executing). A leader without work is never asked. ``Built(None)`` says that
-  there was nothing to do after all; it is no answer where a block is *needed*, even an empty one, to get the parent
-  final.
-* The engine persists its own votes, certificates, and the blocks that it voted for or hands over; ``FinalRecord`` and
-  everything about batches is the node's to write.
+  once or later (the parent may still be executing). A leader without work is never asked. ``Built(None)`` means that
+  there was no work after all. It is not allowed if a block, even an empty one, is *needed* to finalise the parent.
+* The engine persists its own votes, certificates, and the blocks that it voted for or hands over; the node writes
+  ``FinalRecord`` and all records of batches.
 * ``Notarised(id)`` tells the node to execute; ``Finalised(ref)`` that the block and its ancestors are final.
 * The node says ``WorkChanged(True)`` while it knows of unfinished work that the engine cannot see (a held batch that is
   not yet in the notarised chain, the trailing empty block); the engine adds what it knows itself (a notarised block
@@ -96,7 +95,7 @@ class BlockRef:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A block and its leader's notarise vote, which is the leader's signature under it."""
+    """A block and its leader's notarise vote, which serves as the leader's signature."""
 
     block: Block
     vote: Vote
@@ -143,8 +142,8 @@ class CertificateWanted(Input):
 class BlockArrived(Input):
     """A block without votes.
 
-    Under simplex it was fetched because a certificate names it. In the chain family blocks come no other way:
-    announced or fetched, from ``sender`` (a node key; empty where the node had it itself).
+    Under simplex it was fetched because a certificate names it. In the chain family all blocks arrive this way,
+    announced or fetched. ``sender`` is a node key, or empty for a block from this node's own store.
     """
 
     block: Block
@@ -270,8 +269,8 @@ class Check(Effect):
 class Build(Effect):
     """Ask the node for a block. ``proof`` is copied into the header. A new ``Build`` replaces an unanswered one.
 
-    ``closing``: the parent ends an epoch and is not final yet; the block must be empty (simplex). ``time_ms`` is the
-    block's time where the engine decides it (0: the node's clock, after the parent's time).
+    Under Simplex, ``closing`` means that the parent ends an epoch and is not final yet, so the block must be empty.
+    ``time_ms`` is the block's time, or 0 to let the node choose one after the parent's.
     """
 
     view: int
@@ -284,9 +283,9 @@ class Build(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Notarised(Effect):
-    """The block may be executed. Order: parents first.
+    """The block may be executed. Parents are reported before their children.
 
-    The certificate is its own or that of a descendant, which proves as much: a block is only ever voted for on a
+    The certificate is its own or that of a descendant, which is equivalent: a block is only ever voted for on a
     notarised parent.
     """
 
@@ -308,12 +307,12 @@ class Finalised(Effect):
 
 @dataclass(frozen=True, slots=True)
 class EpochEnded(Effect):
-    """This block, final by an earlier effect or known to be, is the last of its epoch. (Simplex.)
+    """The epoch has ended with this final block. Simplex only.
 
     The engine votes no more. The node makes the next one (``Simplex.succeed``) as soon as it knows its validators, and
     starts it; until then this one keeps early messages, and afterwards it may be dropped. ``closing`` are the blocks
-    above it that made it final, oldest first, the last one named by the finalisation: usually none. They are no part
-    of the chain, whatever was executed of them is dropped; peers may want them to check the finalisation.
+    above it that made it final, oldest first, the last one named by the finalisation: usually none. They are not part
+    of the chain, and their execution results are dropped. Peers may need them to check the finalisation.
     """
 
     block: BlockRef
@@ -329,7 +328,10 @@ class Announce(Effect):
 
 @dataclass(frozen=True, slots=True)
 class Accepted(Effect):
-    """Producer, proof and content of this block are right: it may be executed. Parents first. (Chain family.)"""
+    """The block's producer, proof and content are valid, so it may be executed.
+
+    Parents come first. Chain family only.
+    """
 
     block: BlockRef
 
@@ -346,9 +348,9 @@ class LetGo(Effect):
 
 @dataclass(frozen=True, slots=True)
 class HeadMoved(Effect):
-    """The chain to follow ends in ``head``. ``ancestor`` is the last block that it shares with the one before.
+    """The followed chain now ends in ``head``. ``ancestor`` is the last block shared with the previous chain.
 
-    ``reason`` says in words why, with the weight of the rival where there is one. (Chain family.)
+    ``reason`` is a readable explanation, with the rival's weight if there is one. Chain family only.
     """
 
     head: BlockRef
@@ -382,7 +384,7 @@ class Work(Effect):
 class Evidence(Effect):
     """Evidence of equivocation: two conflicting signed messages of one key, in the format of ``chain/evidence.py``.
 
-    The node makes a report of it for the ledger. ``kind``, ``first`` and ``second`` are those of the evidence there.
+    The node reports it to the ledger, with the same ``kind``, ``first`` and ``second``.
     """
 
     kind: EvidenceKind
@@ -405,9 +407,9 @@ class Contradiction(Effect):
 
 @dataclass(frozen=True, slots=True)
 class RivalSeen(Effect):
-    """A chain leaves out the last final block and is long enough to have final blocks, but is not proved stronger.
+    """A chain omits the last final block and is long enough to have final blocks, but is not proved stronger.
 
-    It may be made up, so the node only warns. (Proof of work and of stake.)
+    It may be fabricated, so the node only warns. Proof of work and of stake only.
     """
 
     fork_height: int
@@ -432,7 +434,7 @@ class Engine(Protocol):
 
     @property
     def final(self) -> BlockRef:
-        """The last final block that it has handed over."""
+        """The last final block that the engine has reported to the node."""
         ...
 
     def start(self, now_ms: int) -> Sequence[Effect]:

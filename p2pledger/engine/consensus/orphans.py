@@ -1,9 +1,9 @@
 """Blocks that cannot be validated yet, because an ancestor is missing or not executed: bounded by bytes, and per
 sender.
 
-Anybody can seal blocks that lead nowhere. So each sender has a share, and a sender that exceeds it loses its highest
-block: what lies lowest links up first, and what is dropped can be had again. When all is full the sender who holds
-most loses.
+Anybody can seal blocks that lead nowhere. So each sender has a share, and loses its highest block when it exceeds that.
+The lowest blocks link up first, and a dropped block can be fetched again. When the total is exceeded, the sender with
+the most bytes loses a block.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Orphans:
         return len(self._held)
 
     def add(self, block: Block, sender: bytes) -> int:
-        """Keeps a block that is not held yet. Returns how many were dropped for it, perhaps itself."""
+        """Store a new orphan. Return the number of blocks evicted, which may include this one."""
         orphan = Orphan(block, sender)
         self._held[block.id] = orphan
         self._by_parent.setdefault(block.header.parent, {})[block.id] = None

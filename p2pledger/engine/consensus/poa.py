@@ -7,10 +7,10 @@ after a pause that grows with its distance from the turn, the nearest after half
     |-------- in turn --------|- 1st -|- 2nd -|- 3rd -|
     0                      slot / 2                 slot
 
-The pause can be read from the header's time, so everybody judges it alike. Nobody makes two out-of-turn blocks in a row
-(Clique's rule against one authority that writes everything). Out-of-turn blocks keep the ledger moving but confirm
-nothing: finality comes from the ranges in blocks in turn alone (``confirmation.py``), so whoever has not its turn
-cannot hurry anything to its end. With a single authority every block is in turn and final at once: a central registrar.
+The pause can be read from the header's time, so all nodes validate it alike. Nobody makes two out-of-turn blocks in a
+row (Clique's rule against one authority that writes everything). Out-of-turn blocks keep the ledger moving but confirm
+nothing: finality comes from the ranges in blocks in turn alone (``confirmation.py``), so an authority cannot speed up
+finality out of turn. With a single authority every block is in turn and final at once: a central registrar.
 
 The proof is the canonical array ``[confirm_from]``.
 """
@@ -40,12 +40,15 @@ def poa_proof(confirm_from: int) -> bytes:
 
 
 def _read(proof: bytes) -> int:
-    """PeerFault unless it has the form of a proof."""
+    """Decode a proof, and return its ``confirm_from``. Raises PeerFault if it is malformed."""
     return Fields(decode(proof, limit_bytes=MAX_PROOF_BYTES, what="proof"), what="proof", count=1).integer("from")
 
 
 class PoaRule:
-    """``Rule`` for proof of authority. ``first``, the genesis authorities, tells removed keys from unknown ones."""
+    """The ``Rule`` for proof of authority.
+
+    ``first`` has the genesis authorities, to distinguish removed keys from unknown ones.
+    """
 
     slotted = True
     ranged = True

@@ -2,24 +2,23 @@
 
 S. King and S. Nadal, "PPCoin: Peer-to-Peer Crypto-Currency with Proof-of-Stake", 2012. The *coin-age* of a stake row is
 its amount times the heights since it was made or last won, capped (hoarding beyond ``coin_age_cap`` heights gains
-nothing). In each slot each row has one lot:
+nothing). In each slot each row has one draw:
 
     kernel = H("p2pl.kn1" || modifier || stake id (32) || slot (8))          wins if kernel <= base_target * coin-age
 
 The modifier was fixed ``modifier_depth`` blocks before, so nothing that the producer chooses now, neither the content
-of its block nor its time within the slot, changes its luck; and nobody hashes, for there is one lot in a slot. What is
-left is *grinding*: a slot's winner may leave it empty and thereby choose between modifiers for ``modifier_depth``
-blocks later, one bit for each block that it forgoes. Producing consumes the coin-age: the row starts again at this
-height. A chain's weight is the coin-age consumed in it.
+of its block nor its time within the slot, changes its luck; and there is no mining, since a row has one draw per slot.
+*Grinding* remains possible: a slot's winner may leave it empty and thereby choose between modifiers for
+``modifier_depth`` blocks later, one bit for each block that it forgoes. Producing consumes the coin-age: the row starts
+again at this height. A chain's weight is the coin-age consumed in it.
 
 Exact integers throughout: amounts below 2^64 times at most ``coin_age_cap`` heights fit 128 bits, the product with the
 target is capped at 2^256 - 1.
 
 **What a chain of headers proves.** Little: old keys, sold or stolen, can sign a chain from far back at no cost (the
-*long-range attack*). Therefore nothing that leaves out the last final block is ever followed, ``finality_depth`` blocks
-deep; a node that was away for longer, or is new, needs the identifier of a recent block from somebody it trusts (a
-checkpoint). A chain below the final block that honest stake has made while the network was parted raises the alarm:
-see ``pos_rivals.py``.
+*long-range attack*). Therefore a node never follows a chain that omits its last final block, ``finality_depth`` blocks
+deep. A node that was away for longer, or is new, needs the identifier of a recent block from somebody it trusts (a
+checkpoint). If honest stake has built such a chain during a partition, the node stops: see ``pos_rivals.py``.
 
 The proof is the stake's identifier (32 bytes).
 """
@@ -141,7 +140,7 @@ class PosRule:
         return None
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
-        """Estimate the coin-age that known rows have consumed on the heaviest path, with lots that win.
+        """Estimate the coin-age that known rows have consumed on the heaviest path, counting only winning draws.
 
         A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
         """

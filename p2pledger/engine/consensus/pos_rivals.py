@@ -1,8 +1,8 @@
 """Decides from a rival chain's headers whether a node must stop, under proof of stake.
 
-Coin-age cannot decide it: one large or rested stake can outweigh a majority. So stakes are counted instead. An honest
-producer builds only on its own head, so its seal on a header far enough above the fork says that a conflicting block is
-final for it. Such a stake *supports* the rival, unless it has built that far on our chain in a later slot.
+Coin-age cannot decide it: one large or long-idle stake can outweigh a majority. So stakes are counted instead. An
+honest producer builds only on its own head, so its seal on a header far enough above the fork says that a conflicting
+block is final for it. Such a stake *supports* the rival, unless it has built that far on our chain in a later slot.
 
 The node stops if the supporters hold a third of all stake, and more than our own side. Ties go to the chain whose first
 block has the smaller identifier. Each side counts at most the other's producers as supporters, so only one side stops.

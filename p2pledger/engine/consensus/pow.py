@@ -2,14 +2,14 @@
 
 S. Nakamoto, "Bitcoin: A Peer-to-Peer Electronic Cash System", 2008. The *work hash* of a header is the double SHA-256
 of its canonical bytes, read as a big-endian number; the header's last eight bytes are the nonce, so a miner hashes the
-same prefix with another end again and again. A block is good if its work hash is at most the target that the state
-after its parent names (LWMA-1, ``ledger/elections/pow.py``). A target T is met by one of 2^256 / (T + 1) hashes on
-average: that is the block's weight, and the chain with the greatest sum wins, which is not always the longest one.
+same prefix with one nonce after another. A block is good if its work hash is at most the target that the state after
+its parent names (LWMA-1, ``ledger/elections/pow.py``). A target T is met by one of 2^256 / (T + 1) hashes on average:
+that is the block's weight, and the chain with the greatest sum wins, which is not always the longest one.
 
-Nobody is elected and nobody votes: a block is final when ``finality_depth`` blocks of work stand on it. With a share q
-of the work an attacker catches up from z blocks behind with probability (q / (1 - q))^z; with q >= 1/2 always. A miner
-that keeps blocks to itself earns more than its share from q = 1/3 on, and from less if it also wins races (I. Eyal and
-E. G. Sirer, 2014). A partition that is longer than finality_depth blocks ends with the alarm: see ``rival_weight``.
+Nobody is elected and nobody votes: a block is final when ``finality_depth`` blocks follow it. With a share q of the
+work an attacker catches up from z blocks behind with probability (q / (1 - q))^z; with q >= 1/2 always. A miner that
+keeps blocks to itself earns more than its share from q = 1/3 on, and from less if it also wins races (I. Eyal and E. G.
+Sirer, 2014). A partition that is longer than finality_depth blocks ends with a safety stop: see ``rival_weight``.
 
 The header's view is its height: there are no slots, and two blocks of one key at one height are no offence.
 """
@@ -86,7 +86,7 @@ class PowRule:
         return Members(())
 
     def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
-        """The target of the block above."""
+        """Return the next block's target."""
         assert isinstance(standing, PowStanding)
         return standing.target
 
@@ -95,7 +95,8 @@ class PowRule:
         return weight_of_target(note)
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
-        """Work that was certainly done: only hashes that meet the target at the fork count, each with its weight.
+        """Return a lower estimate of a rival's work: only hashes that meet the target at the fork count, each with its
+        weight.
 
         The targets on the branch are not known without its states. If they are easier, every hash still meets the
         harder one with the same luck, so the sum is right on average. Nobody gets it without that work. If they are

@@ -1,6 +1,6 @@
 """Block production in the chain family: when to request a block, when to seal it, and what a seal promises.
 
-Each block is asked for on the head, and is of no use on anything else:
+A block is always requested on the current head, in one of two ways:
 
     a turn          the rule names the next slot in which this key may produce. When it has come the node is asked for a
                     block (``Build``), once for each head and slot; it may answer that there is nothing to do
@@ -8,10 +8,10 @@ Each block is asked for on the head, and is of no use on anything else:
                     (``Work``). A new template is asked for when the head has moved, when there is other work, and once
                     a second, so that the time in it stays right
 
-**Promises.** One sealed block in a slot, and no height confirmed twice, across crashes too: what a seal binds to is
-summed up in a ``Promise``, which is on the disk before the block leaves. Whatever this key is seen to have sealed binds
-it as well, also if the disk has lost it, or another machine did it. Proof of work promises nothing; there a second
-block costs what the first did.
+**Promises.** A producer seals one block per slot and confirms no height twice, even across crashes. A ``Promise``
+records these commitments, and is on disk before the block is sent. Any block seen with this key's seal binds it too,
+even if the disk has lost it or another machine sealed it. Proof of work needs no promises, since a second block costs
+as much as the first.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class Producer:
         self._turn_found: tuple[bytes, int] | None = None
         """The head and the first slot for which ``_turn`` was computed."""
         self._declined: tuple[bytes, int] | None = None
-        """The head and the slot for which there is no block to be had."""
+        """The head and slot for which no block could be built."""
         self._search: _Search | None = None
         self._renew = False
 
@@ -87,7 +87,7 @@ class Producer:
         self._build = None
 
     def work_changed(self) -> None:
-        """There may be something else to put into a block."""
+        """Note that there may be new content for a block."""
         self._declined = None
         self._renew = True
 

@@ -1,7 +1,7 @@
 """A producer's promise against equivocation. It is written to disk before the sealed block leaves the node.
 
-A promise sums up all before it, so the newest one says all: no second block in ``slot`` or earlier, no height up to
-``confirmed_to`` confirmed again, and ``lock`` not left but for a chain with a higher justified block (see
+Each promise implies all earlier ones. The producer will seal no other block in ``slot`` or earlier, confirm no height
+up to ``confirmed_to`` again, and leave ``lock`` only for a chain with a higher justified block (see
 ``confirmation.py``).
 """
 
@@ -40,7 +40,7 @@ class Promise:
 
     @classmethod
     def decode(cls, data: bytes) -> Promise:
-        """PeerFault for bad form."""
+        """Decode a promise. Raises PeerFault if it is malformed."""
         fields = Fields(decode(data, limit_bytes=_MAX_BYTES, what="promise"), what="promise", count=6, version=1)
         return cls(
             fields.integer("slot"),

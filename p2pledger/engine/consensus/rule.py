@@ -1,7 +1,7 @@
 """The interface between the chain engine and its four rules for choosing producers.
 
 The engine (``chain.py``) keeps the tree of blocks and knows nothing of work, stake or turns; a rule knows nothing of
-trees. Each rule stands in a file of its own with its theory on top: ``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``.
+trees. Each rule has its own module, which explains its theory: ``pow.py``, ``pos.py``, ``dpos.py``, ``poa.py``.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class Rule(Protocol):
         ...
 
     def confirm_from(self, header: Header) -> int:
-        """From which height up to its own the block confirms; its height + 1 where it confirms nothing."""
+        """Return the first height that the block confirms, up to its own; its height + 1 if it confirms none."""
         ...
 
     def members(self, standing: Standing) -> Members:
@@ -122,8 +122,8 @@ class Rule(Protocol):
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
         """Return the weight of a chain that forks from ours after ``past[0]``, from its headers alone.
 
-        The states on it are not known here, so a rule counts only what no small minority can make up. ``past`` is our
-        own chain from there up to its head, and ``standing`` the one at that head.
+        The states on it are not known here, so a rule counts only weight that a small minority cannot fake. ``past`` is
+        our own chain from there up to its head, and ``standing`` the one at that head.
 
         ``branch`` may be a tree, listed depth first. The result is the weight of its heaviest path.
         """

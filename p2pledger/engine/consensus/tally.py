@@ -1,16 +1,16 @@
 """The votes of one view: one slot for each validator and kind, checked lazily.
 
-A vote is stored unchecked and costs nothing until it matters. When the votes for one thing reach a quorum, those not
-checked yet are checked together in one batch; bad ones are thrown out and whoever brought them is named. So n votes
-cost one batch, and a vote that comes after the quorum costs no signature check at all.
+A vote is stored unchecked and costs nothing until it matters. When the votes for one kind and block reach a quorum,
+those not checked yet are checked together in one batch; invalid ones are discarded, and their senders reported. So n
+votes cost one batch, and a vote that comes after the quorum costs no signature check at all.
 
-The price of storing unchecked votes is that a stranger's forgery may sit in an honest validator's slot. Hence the
-rule for a second, different vote in a slot: both are checked now. The forged one goes (an *offence* of its bringer);
-if both are good, the signer has contradicted itself (*evidence*), which is reported once, and the first one stays.
+The price of storing unchecked votes is that a stranger's forgery may sit in an honest validator's slot. Hence the rule
+for a second, different vote in a slot: both are checked now. A forged one is dropped (an *offence* of its sender); if
+both are good, the signer has contradicted itself (*evidence*), which is reported once, and the first one stays.
 
-Certificates are votes too: one that is held convicts whoever signed it and said something else here. So a leader that
-shows one block to some and another to the rest is found out by those few, as soon as the block of the others is
-notarised.
+The signatures in a held certificate count as votes too, and convict a signer that also cast a conflicting vote. So a
+leader that shows one block to some and another to the rest is found out by those few, as soon as the block of the
+others is notarised.
 """
 
 from __future__ import annotations
@@ -54,9 +54,9 @@ def certificate_fault(
     known: Tally | None = None,
     faults: Faults = NO_FAULTS,
 ) -> str | None:
-    """Why this certificate proves nothing (a stable code), or None. Cheap checks first, then one batch of signatures.
+    """Return the error code of an invalid certificate, or None. Cheap checks come first, then all signatures at once.
 
-    Signatures that stand in ``known`` as checked are not checked again.
+    Signatures that ``known`` has already verified are skipped.
     """
     signers, members = list(certificate.signers), validators.members
     kind, block, unchecked = certificate.kind, certificate.block, certificate.signatures
@@ -109,7 +109,7 @@ class Tally:
         self._block: bytes | None = None
         """The first block that a vote or certificate named; zero for a nullify."""
         self._is_split = False
-        """Whether another one was named since. Until then there is no contradiction to look for."""
+        """Whether a different block has been named since. Until then there can be no contradiction."""
 
     def clear(self) -> None:
         """Forgets all votes (the view is long past)."""
@@ -221,8 +221,10 @@ class Tally:
             del self._weights[vote.kind, vote.block]
 
     def _check(self, slots: Sequence[_Slot]) -> list[Effect]:
-        """Verifies the unchecked ones of ``slots``, which are votes for one thing. A forged vote loses its slot, and
-        its sender is named."""
+        """Verify the unchecked ``slots``, which are votes for one kind and block.
+
+        Drop forged ones, and report their senders.
+        """
         unchecked = [slot for slot in slots if not slot.checked]
         if not unchecked:
             return []

@@ -16,9 +16,9 @@ class TreeBlock:
     """A validated block and its position in the tree."""
 
     ref: BlockRef
-    """``weight`` is that of the whole chain."""
+    """The block's reference. Its ``weight`` is the whole chain's."""
     block: Block | None
-    """None for the root after a start."""
+    """The block; None for the root after a start."""
     parent: TreeBlock | None
     sender: bytes
     order: int

@@ -93,7 +93,7 @@ _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
 class _Unset(int):
-    """A released default that is told apart from the same number given by the operator."""
+    """A released default value, distinguishable from the same number set by the operator."""
 
 
 UNSET: Final = _Unset(1_024)
@@ -110,7 +110,10 @@ class PeerAddress:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """``listen_port`` 0 picks a free port at every start; peers may be told anew while it runs."""
+    """A node's settings.
+
+    A ``listen_port`` of 0 picks a free port at every start. Peers can be replaced while it runs.
+    """
 
     directory: Path
     name: str
@@ -218,7 +221,7 @@ class ServerConfig:
         return self
 
     def unused(self) -> list[str]:
-        """Return a sentence for each setting that has no effect beside the others."""
+        """Return a warning for each setting that has no effect because another one is off."""
         needs = (
             ("index_port", self.index_port, "index"),
             ("index_keep_days", self.index_keep_days, "index"),
@@ -327,14 +330,14 @@ def load_config(directory: Path) -> ServerConfig:
 
 
 def load_network(config: ServerConfig) -> Topology | None:
-    """The manifest of a node; None if it has none. BadConfiguration if it cannot be read or makes no sense."""
+    """Load a node's network manifest; None if it has none. Raises BadConfiguration if it is unreadable or invalid."""
     if not config.network:
         return None
     return load_manifest(config.directory / config.network)
 
 
 def load_manifest(path: Path) -> Topology:
-    """A network manifest. BadConfiguration if it cannot be read or makes no sense."""
+    """Load a network manifest. Raises BadConfiguration if it is unreadable or invalid."""
     from p2pledger.engine.network.topology import Topology
 
     return Topology.parse(manifest_text(path), where=str(path))
@@ -388,7 +391,7 @@ def _load_json(path: Path, what: str) -> dict[str, Any]:
 
 
 def load_genesis(directory: Path) -> Genesis:
-    """BadConfiguration if it is missing or contradicts itself."""
+    """Load a node's genesis. Raises BadConfiguration if it is missing or inconsistent."""
     path = directory / GENESIS_FILE
     try:
         return _genesis_of(path.read_bytes())
@@ -405,7 +408,7 @@ def _genesis_of(data: bytes) -> Genesis:
 
 
 def load_keypair(directory: Path) -> Keypair:
-    """The node key. BadConfiguration if it is missing, wrong, or open to others."""
+    """Load the node key. Raises BadConfiguration if it is missing, invalid, or accessible to other users."""
     path = directory / KEY_FILE
     values = _load_json(path, "node key")
     if access_of_others(path):

@@ -64,13 +64,16 @@ class Contact:
         return address_text(self.host, self.port)
 
     def values(self) -> tuple[Value, ...]:
-        """Return what is signed and sent. It has no final dot, for which earlier releases would end the session."""
+        """Return the values that are signed and sent.
+
+        The host has no trailing dot, which earlier releases treat as a fault.
+        """
         address = address_text(self.host.removesuffix("."), self.port)
         return self.key, self.name, address, self.region, self.time_ms, self.signature
 
     @classmethod
     def decode(cls, values: Value) -> Contact:
-        """PeerFault unless these are the values of a contact. The signature is not checked."""
+        """Decode a contact, without checking its signature. Raises PeerFault if it is malformed."""
         row = Fields(values, what="contact", count=6)
         key, name = row.binary("key", 32), row.text("name", most=64)
         try:
@@ -85,7 +88,9 @@ class Contact:
         return cls(key, name, host.removesuffix("."), port, region, time_ms, row.binary("signature", 64))
 
     def succeeding(self, earlier: Contact | None) -> Contact:
-        """Return this announced contact, with a final dot if the same name was known as absolute."""
+        """Return this announced contact, with a trailing dot on its host if the earlier contact had the same name with
+        one.
+        """
         return replace(self, host=earlier.host) if earlier and earlier.host == f"{self.host}." else self
 
     def _message(self, network_id: bytes) -> bytes:
@@ -118,7 +123,7 @@ class Contact:
 class Contacts:
     """The contacts of one node, by key.
 
-    ``height`` is where the network stood when they were saved. Below it, the node's own state may not know today's
+    ``height`` is the network's height when they were saved. Below it, the node's own state may not know today's
     validators, so it talks to its contacts whatever that state says. It still checks every block.
     """
 
@@ -143,7 +148,10 @@ class Contacts:
 
     @classmethod
     def load(cls, directory: Path) -> Contacts | None:
-        """None for a node that has no such file, as in a cluster. BadConfiguration if it is damaged."""
+        """Load a node's contacts; None if it has no such file, as in a cluster.
+
+        Raises BadConfiguration if it is damaged.
+        """
         path = directory / CONTACTS_FILE
         if not path.exists():
             return None

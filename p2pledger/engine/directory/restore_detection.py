@@ -7,7 +7,7 @@ at every start. A rollback of the whole disk preserves them, and is not detected
 holds its own birth time, and is replaced by a new file while the node votes. So a version that was copied back holds
 the birth time of another file. Where the file system keeps no birth times, any change of the key counts as a copy.
 
-What the files cannot show, the peers may (``network/last_vote.py``). ``LATER_VOTE_FILE`` remembers their finding.
+Peers may reveal a rollback that the files do not (``network/last_vote.py``). ``LATER_VOTE_FILE`` records that.
 """
 
 from __future__ import annotations
@@ -33,10 +33,12 @@ __all__ = [
 
 ORIGINAL_FILE: Final = "original"
 VIEW_FILE: Final = "voted_view"
-"""A view (8 bytes) and the file's birth time. Not named after the vote log: a copy of ``votes.db*`` must not bring an
-old one back."""
+"""The file with a view (8 bytes) and its own birth time.
+
+Its name does not match ``votes.db*``, so that copying those files does not restore an old one.
+"""
 LATER_VOTE_FILE: Final = "later_vote"
-"""The public node key of which a peer has shown a vote that the vote log lacks."""
+"""The file that holds the node's public key once a peer has shown a vote that its vote log lacks."""
 _AT_FDCWD, _STATX_BTIME = -100, 0x800
 _STATX_BYTES: Final = 256
 _BTIME: Final = slice(80, 92)
@@ -75,9 +77,9 @@ def _is_view_original(directory: Path) -> bool:
 
 
 def _fingerprint(directory: Path, *, follow_symlinks: bool = False) -> bytes:
-    """Format 1: a line for the node key, and one for the vote log once there is one.
+    """Return the directory's fingerprint in format 1: a line for the node key, and one for the vote log if it exists.
 
-    If the key is a link, the link counts: a secret store makes its target anew at each start.
+    If the key is a link, the link itself is used, since a secret store recreates its target at each start.
     """
     key, votes = (directory / KEY_FILE).stat(follow_symlinks=follow_symlinks), directory / VOTES_FILE
     return (f"1 {key.st_ino} {key.st_ctime_ns}\n" + (f"{votes.stat().st_ino}\n" if votes.exists() else "")).encode()
@@ -104,9 +106,10 @@ def is_marked_original(directory: Path) -> bool:
 
 
 def require_newest_votes(directory: Path, view: int) -> None:
-    """Notes how far the vote log of a marked directory reaches: at each start and stop, and every few seconds.
+    """Record the vote log's highest view in a marked directory. Call it at each start and stop, and every few seconds.
 
-    BadConfiguration ``old_vote_log`` if it reached further before: a file that is overwritten keeps its inode.
+    Raises BadConfiguration ``old_vote_log`` if a higher view was recorded before. The inode would not reveal an
+    overwritten file.
     """
     noted = _noted_view(directory)
     if view < noted:
@@ -132,7 +135,10 @@ def has_later_vote(directory: Path, key: bytes) -> bool:
 
 
 def require_original(directory: Path) -> None:
-    """BadConfiguration ``copied_directory`` if these are not the files that were marked. Unmarked ones pass."""
+    """Raise BadConfiguration ``copied_directory`` if the files are not the marked originals.
+
+    An unmarked directory passes.
+    """
     if not (directory / ORIGINAL_FILE).exists():
         return
     if not is_marked_original(directory):

@@ -1,4 +1,4 @@
-"""Proposals as files: one JSON object that goes from one validator to the next, who each add a signature."""
+"""Proposal files: a JSON object that is passed between validators, each of which adds its signature."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ProposalT = TypeVar("ProposalT")
 
 
 def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False) -> None:
-    """Writes the file whole or not at all; InvalidInput if it is there already and must be ``fresh``."""
+    """Write the file atomically. With ``fresh``, raise InvalidInput if it exists."""
     try:
         write_durably(path, (json.dumps(values, indent=2) + "\n").encode(), fresh=fresh)
     except FileExistsError:

@@ -8,7 +8,7 @@ from p2pledger import core
 from p2pledger.primitives.chain.validators import Validators
 
 EPOCHS_AHEAD: Final = 2
-"""The first epoch after the present one whose validators are not fixed yet."""
+"""The offset from the current epoch to the first one whose validators are not fixed yet."""
 
 
 def approving_weight(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> int:

@@ -1,4 +1,4 @@
-"""The rows of elastic capacity that a validator reads to attest its latency (``node/attester.py``)."""
+"""The ledger rows for elastic capacity that a validator reads in order to attest its latency (``node/attester.py``)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ PERIOD_MS: Final = 600_000
 
 @dataclass(frozen=True, slots=True)
 class Period(PartRow):
-    """The block after which the present period began, and the blocks since. Absent unless capacity is elastic."""
+    """The current period of elastic capacity: the block after which it began, and counts of the blocks since.
+
+    The row is absent unless capacity is elastic.
+    """
 
     table: ClassVar[Table] = Table.CAPACITY
     kind: ClassVar[int] = 1

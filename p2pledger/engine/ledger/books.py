@@ -1,10 +1,10 @@
 """A transaction's view of the state: reads go through to the state, and writes are buffered in a journal.
 
-Nothing reaches the state before ``post``: a transaction that fails is forgotten by dropping its books, which is how
-"all operations succeed, or nothing changes" holds without any undoing. One pair of books serves one transaction.
+Nothing reaches the state before ``post``: a transaction that fails is forgotten by dropping its ``Books``, which is how
+"all operations succeed, or nothing changes" holds without any undoing. One ``Books`` object serves one transaction.
 
 Rows are values, and stay as they are in the journal: however often an operation changes one, it is encoded once, by
-``post``. What was read of the state is kept too, since nobody else writes there while these books are open.
+``post``. Reads are cached too, since nothing else writes to the state meanwhile.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ __all__ = ["Books", "Mark", "Readable", "Row", "Written", "is_reported", "read_r
 _PAGE: Final = 256
 _FIRST_PAGE: Final = 16
 _MAX_ROW_BYTES: Final = 16 * 2**20
-"""The limit of both cores."""
+"""The largest row that both cores accept."""
 
 
 class Readable(Protocol):
@@ -114,7 +114,7 @@ def _stored(state: Readable, table: Table, prefix: bytes, after: bytes | None) -
 
 
 def validators_in_force(state: Readable, epoch: int) -> Validators:
-    """The validators of an epoch: the row of VALIDATORS with the greatest number that is not above it."""
+    """Return an epoch's validators, from the last row of VALIDATORS at or before that epoch."""
     rows = [each for each in state.scan(Table.VALIDATORS, limit=_FIRST_PAGE) if each[0] <= validators_key(epoch)]
     assert rows, "the state is broken: no validators were ever set"
     key, newest = rows[-1]
@@ -130,7 +130,7 @@ def validators_in_force(state: Readable, epoch: int) -> Validators:
 
 
 def read_row(state: Readable, table: Table, key: bytes, count: int) -> tuple[Any, ...]:
-    """The ``count`` fields of a row that must be there, behind its version."""
+    """Return the ``count`` fields after the version of a row that must exist."""
     row = state.get(table, key)
     assert row is not None, f"the state is broken: a row of {table.name} is missing"
     return fields_of(row, table.name, count)
@@ -199,11 +199,13 @@ class Books:
         self.is_closing_cycle = False
         """Whether a task has advanced the close of a netting cycle, which a waiting register does not postpone."""
         self.is_reorganising = False
-        """Whether these are the books of the running reorganisation, to which its asset's register is open."""
+        """Whether these books belong to the running reorganisation, which may still write to its asset's closed
+        register.
+        """
         self.signed: SignedTransaction | None = None
         """The transaction that these books serve; None for scheduled tasks and views."""
         self.notes_made = 0
-        """The number of confidential notes that it has created so far."""
+        """The number of confidential notes that the transaction has created so far."""
 
     def read(self, table: Table, key: bytes) -> bytes | None:
         """Return a row, including this transaction's own writes."""
@@ -278,7 +280,10 @@ class Books:
         return tuple(stored)
 
     def is_empty(self, table: Table, prefix: bytes = b"") -> bool:
-        """Whether a table has no rows with this prefix, and these books have not written to it. Else ask ``rows``."""
+        """Return True if a table has no rows with this prefix, and these books have not written to it.
+
+        False is inconclusive: use ``rows``.
+        """
         return not self._journal.get(table) and not self._state.scan(table, prefix, None, 1)
 
     def written(self) -> Iterator[tuple[Table, bytes]]:
@@ -321,7 +326,10 @@ class Books:
                         )
 
     def post(self, branch: core.Branch) -> None:
-        """Write the journal to the state, all of it or nothing, and report its dealings. The books are done then."""
+        """Write the journal to the state atomically, and add its ``Written`` report entries.
+
+        Do not use the books afterwards.
+        """
         if self._journal:
             self.encode_rows()
         for table, journal in self._journal.items():

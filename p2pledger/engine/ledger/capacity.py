@@ -1,13 +1,14 @@
-"""What one block may hold: batches, bytes and work.
+"""The capacity of a block, in batches, bytes and work.
 
 Work follows from a batch's bytes (``chain/work.py``), so voters check it before anything is executed. Three cases are
 left to execution, which refuses with ``block_full`` and takes no fee:
 
-* A batch costs more than any block may. It is older than a vote, or its maker is faulty. It is valid, so a block may
-  order it alone, and its clients learn that nothing of it was executed.
+* A batch costs more than any block may. It was made before a vote lowered the limit, or its maker is faulty. It is
+  valid, so a block may order it alone, and its clients learn that nothing of it was executed.
 * An operation is *large* in a way that its bytes do not show: it goes through the many legs of an instruction, or the
-  holders of an asset. It uses what scheduled tasks have left of ``due_per_block``.
-* A simple transaction meets flags, and the block's budget for these is spent (``surcharges.py``).
+  holders of an asset. It uses the part of ``due_per_block`` that scheduled tasks have left.
+* A simple transaction touches a flagged account or asset, and the block's budget for those is spent
+  (``surcharges.py``).
 
 The same refusal defers transactions while record dates are overdue (``corporate_actions/record_dates.py``), and
 acquisitions of an asset while its holders are counted (``conditions/holders.py``).
@@ -32,7 +33,10 @@ if not TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BlockLimits:
-    """``work`` bounds a block of several batches, ``batch_work`` a batch that is executed. 0: work is not counted."""
+    """The limits of one block.
+
+    ``work`` bounds a block of several batches, and ``batch_work`` an executed batch; 0 means no limit.
+    """
 
     batches: int
     size_bytes: int
@@ -41,7 +45,10 @@ class BlockLimits:
     is_elastic: bool
 
     def exceeded_by(self, batches: int, size_bytes: int, works: Iterable[int]) -> str:
-        """Why such a block is refused; empty if it fits. ``works`` is read only where work is counted."""
+        """Return why a block of this size is refused; empty if it fits.
+
+        ``works`` is read only if there is a work limit.
+        """
         if batches > self.batches:
             return "too_many_batches"
         if size_bytes > self.size_bytes:
@@ -49,12 +56,15 @@ class BlockLimits:
         return "too_much_work" if self.work and batches > 1 and sum(works) > self.work else ""
 
     def fullness_percent(self, size_bytes: int, work: int) -> int:
-        """By bytes or by work, whichever is nearer to its limit."""
+        """Return how full a block is, by bytes or by work, whichever is nearer to its limit."""
         return min(100, max(100 * size_bytes // self.size_bytes, 100 * work // self.work if self.work else 0))
 
 
 def block_limits(state: Readable) -> BlockLimits:
-    """The limits of the block above this state. Elastic capacity scales work with bytes: either may be what binds."""
+    """Return the limits of the next block after this state.
+
+    Elastic capacity scales the work limit with the byte limit.
+    """
     return limits_under(*in_force(state))
 
 

@@ -1,6 +1,6 @@
 """A proof that a block is final, checked offline from the genesis alone (simplex; docs/reference/protocol/proofs.md).
 
-Whoever has such a file, and knows the genesis of the network, needs no node and no history of blocks:
+Verifying such a file needs only the network's genesis, and no node or block history:
 
     finality = [1, bytes(genesis), [turn, ...], [bytes(header), ...], bytes(certificate)]
     turn     = [bytes(proof), [bytes(header), ...], bytes(certificate)]
@@ -28,8 +28,8 @@ A restart that the genesis holds (``primitives/chain/restarts.py``) replaces the
 for the rest of that epoch and all of the next. ``NO_TURN`` may stand for an epoch whose set it fixes. Headers that it
 has abandoned are refused.
 
-What it cannot show: that the keys of old validators were not stolen later. More than two thirds of the keys of a past
-epoch can write another past from there on. After a long time offline, compare one recent block with a trusted source.
+The proof cannot show that old validators' keys were not stolen later. More than two thirds of a past epoch's keys can
+forge a different history from that epoch on. After a long time offline, compare one recent block with a trusted source.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ Trusted: TypeAlias = bytes | str | Genesis | None
 
 
 class Chain(Protocol):
-    """The parts of a genesis that verify headers. A ledger's link to another one has no more."""
+    """The parts of a genesis that are needed to verify headers. A link to another ledger stores only these."""
 
     @property
     def hash(self) -> bytes: ...
@@ -130,7 +130,7 @@ class Turn:
 
     @classmethod
     def decode(cls, data: bytes) -> Turn:
-        """PeerFault ``malformed`` or ``too_large``."""
+        """Decode a validator-set proof. Raises PeerFault ``malformed`` or ``too_large``."""
         return cls.of(decode(data, limit_bytes=_MAX_TURN_BYTES, what="turn"))
 
 
@@ -152,7 +152,7 @@ class FinalityProof:
 
     @classmethod
     def decode(cls, data: bytes) -> FinalityProof:
-        """PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
+        """Decode a proof file. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         values = decode(data, limit_bytes=MAX_FINALITY_BYTES, what="finality proof")
         fields = Fields(values, what="finality proof", count=5, version=1)
         genesis = fields.binary("genesis", most=_MAX_GENESIS_BYTES)
@@ -170,7 +170,7 @@ class Finality:
     certified: Header
     """The block that the certificate names: the block itself or a descendant."""
     signers: tuple[str, ...]
-    """The operators' names."""
+    """The names of the signing validators' operators."""
     validators: Validators
     """The validators of the certificate's epoch."""
 
@@ -185,7 +185,7 @@ def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certi
 
 
 def restarted_epochs(restart: Restart, genesis: Chain) -> range:
-    """Return the epochs that have no other validators than those of this restart, unless another one follows."""
+    """Return the epochs whose validators are entirely set by this restart, unless a later restart changes them."""
     header = restart.header
     begins_epoch = header.height == _last_height(header.epoch - 1, genesis) + 1
     return range(header.epoch + (not begins_epoch), header.epoch + 2)
@@ -229,10 +229,11 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
 def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
     """Verify a proof file and return its result. ``genesis_hash`` is the trusted genesis; None trusts the file's.
 
-    PeerFault otherwise; its code is one of ``malformed``, ``too_large``, ``unknown_version``, ``bad_genesis``,
-    ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``, ``wrong_epoch``,
-    ``wrong_validators``, ``bad_proof``, ``not_final``, ``other_block``, ``wrong_view``, ``duplicate_signer``,
-    ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator`` and ``abandoned_block``.
+    An invalid proof raises PeerFault, with one of the codes ``malformed``, ``too_large``, ``unknown_version``,
+    ``bad_genesis``, ``wrong_genesis``, ``wrong_engine``, ``wrong_network``, ``broken_chain``, ``closing_block``,
+    ``wrong_epoch``, ``wrong_validators``, ``bad_proof``, ``not_final``, ``other_block``, ``wrong_view``,
+    ``duplicate_signer``, ``unknown_signer``, ``too_few_signers``, ``bad_signature``, ``removed_validator`` and
+    ``abandoned_block``.
     """
     proof = FinalityProof.decode(data)
     try:
@@ -279,7 +280,7 @@ def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
 
 
 def _validators_in(row: bytes, epoch: int) -> Validators:
-    """A faulty quorum can certify any bytes, so a proved row is validated too."""
+    """Decode and validate a proved VALIDATORS row, since a faulty quorum can certify any bytes."""
     fields = Fields(decode(row, limit_bytes=_MAX_TURN_BYTES, what="validators"), what="validators", count=2, version=1)
     try:
         return Validators(epoch, ListOf("members", Record("validator", Validator), 1, 1_024).read(fields))
@@ -306,7 +307,7 @@ def _last_height(epoch: int, genesis: Chain) -> int:
 
 
 def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Validators:
-    """Return the set of the header's epoch, or that of the restart whose views the header has."""
+    """Return the validators that sign a header: its epoch's, or a restart's if the header follows that restart."""
     for restart in reversed(genesis.restarts):
         if header.view >= restart.header.view and header.epoch <= restart.header.epoch + 1:
             return Validators(header.epoch, restart.validators.members)

@@ -36,9 +36,9 @@ Observer = Callable[[core.evm.Step], None]
 
 @dataclass(slots=True)
 class GasBudget:
-    """``makers`` counts the makers of the block's batches, and ``maker`` is the current one.
+    """The gas accounting of one block. ``makers`` is the number of its batches' makers, and ``maker`` the current one.
 
-    ``observer`` sees each step of a run that a view traces. ``is_trial``: the runs answer a query, and must not keep
+    ``observer`` sees each step of a run that a view traces. ``is_trial`` marks runs for a query, which must not keep
     the GIL from consensus.
     """
 
@@ -75,7 +75,7 @@ class GasBudget:
             self.event_bytes[party] += size
 
     def fit_into(self, work: int) -> None:
-        """Limit the transactions to the work that their block has left. One of any size always fits."""
+        """Limit the gas of transactions to the block's remaining work. One transaction of any size always fits."""
         self.work_limit = self.spent + max(work * GAS_PER_WORK, MAX_GAS)
 
     def wake_ups_left(self) -> int:

@@ -39,7 +39,9 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """A block's sweep: its cost, the sorted leaves of its retired rows, and the number of rows that Python read."""
+    """The result of a block's sweep of retired rows: its cost, their sorted leaves, and the number of rows that Python
+    read.
+    """
 
     cost: int = 0
     retired: tuple[bytes, ...] = ()
@@ -64,7 +66,7 @@ class DueDone:
     faults: tuple[Fault, ...] = ()
     swept: Swept = NOT_SWEPT
     defers_transactions: bool = False
-    """A record date is overdue, so no units may move in this block."""
+    """Whether a record date is overdue, so that no units may move in this block."""
 
     @property
     def has_worked(self) -> bool:
@@ -80,9 +82,9 @@ class Outcome:
     """The result of executing a block. Its roots appear in the next block's header.
 
     ``ids`` holds 32 bytes a transaction and ``codes`` 4 (code, then operation, two bytes each, big-endian), in the
-    order of execution over all batches. ``rules`` names what refused a transaction, by its index, where a rule of the
-    market did. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state even if
-    it has no transaction.
+    order of execution over all batches. ``rules`` names the market rule that refused a transaction, by the
+    transaction's index. ``due`` is the result of the scheduled tasks; if they had any cost, the block changed the state
+    even if it has no transaction.
     """
 
     version: core.Version
@@ -103,7 +105,10 @@ class Outcome:
     faults: tuple[Fault, ...] = ()
     """The faults that were contained, in scheduled tasks and then in transactions. Each is a bug."""
     calls: tuple[tuple[int, bytes], ...] = ()
-    """The core's records of calls of programs (``programs/bulk.py``), each time after a number as in ``dealings``."""
+    """The core's records of program calls (``programs/bulk.py``).
+
+    Each begins with a transaction count, as in ``dealings``.
+    """
 
     def __len__(self) -> int:
         """The number of transactions."""

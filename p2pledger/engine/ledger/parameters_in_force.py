@@ -4,10 +4,10 @@ Table PARAMETERS after block H governs block H + 1. It begins as a copy of the g
 are absent until they are voted, so the genesis keeps its format.
 
 The limits of a transaction and of a batch never change. A batch is checked before anybody knows which block will order
-it, by nodes at different heights, and whoever sends a bad one is blamed: all must reach the same verdict, for ever. Nor
-do the parameters change by which heights, slots and proofs are read.
+it, by nodes at different heights, and whoever sends a bad one is blamed: all must reach the same verdict, for ever. The
+parameters that define heights, slots and proofs are fixed too.
 
-A change is validated only against the conditions that it touches: a genesis may be bolder than a vote.
+A change is validated only against the conditions that it touches: a genesis may have values that a vote could not set.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ if not TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class CapacityTerms:
-    """The parameters that no genesis has. The order of the fields is that of their identifiers, from 257."""
+    """The parameters that only a vote can set. The fields are in the order of their identifiers, from 257."""
 
     block_work: int = 0
     """The work that the transactions of one block may cost (``chain/work.py``); 0 = work is not counted."""
     elastic: int = 0
-    """1 = ``block_bytes`` follows what validators attest (``elastic.py``)."""
+    """1 if ``block_bytes`` adapts to the latency that validators attest (``elastic.py``)."""
     elastic_min_bytes: int = 0
     elastic_max_bytes: int = 0
     elastic_step_bytes: int = 0
@@ -162,7 +162,7 @@ def _view_ms(parameters: Parameters, engine: str) -> int:
 
 
 def settings(books: Books) -> dict[str, int]:
-    """Every parameter by name, with what these books have changed."""
+    """Return every parameter by name, including the changes in these books."""
     parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
     voted = {name: value for name, value in asdict(terms).items() if value or name != "program_gas"}
     return parameters.stated() | voted

@@ -2,9 +2,9 @@
 
     proof = [1, table, key, leaf, path, tables]      docs/reference/protocol/state.md
 
-A proof of presence ends in the leaf of the key itself. A proof of absence ends in the one leaf at which the path of the
-key ends although it is another's: where the tree would have to hold the key, it holds that. Proofs come from nodes that
-nobody needs to trust, so everything in them is refused as a peer's fault and nothing is assumed.
+A proof of presence ends in the leaf of the key itself. A proof of absence ends in another key's leaf, at the position
+where the tree would hold the key. Proofs come from untrusted nodes, so every field is checked, and any error is a
+PeerFault.
 """
 
 from __future__ import annotations

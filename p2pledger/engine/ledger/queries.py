@@ -1,7 +1,7 @@
 """Read-only queries on a version of the state. A version never changes, so any thread may read it.
 
-Everything comes out in the order of the keys, so two nodes with the same root answer alike. Where a table can be long
-there is ``after`` and ``limit``: ask again with the last key of the answer for the next page.
+Everything comes out in the order of the keys, so two nodes with the same root answer alike. Queries of long tables take
+``after`` and ``limit``. For the next page, pass the last key of the answer.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ _PAGE: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class HoldingLine:
-    """One line of a statement: who holds how much of what."""
+    """One line of a statement: an account's holding of an asset."""
 
     asset: bytes
     account: bytes
@@ -132,7 +132,7 @@ def accounts_named(version: Readable, name: str) -> tuple[bytes, ...]:
 
 
 def registers(version: Readable) -> Iterator[tuple[bytes, Register]]:
-    """(4-byte code, register)."""
+    """Yield each register with its 4-byte code."""
     for key, row in rows(version, Table.REGISTERS):
         yield key, Register.decode(row)
 
@@ -175,8 +175,8 @@ def holdings_of(version: Readable, account: bytes) -> Iterator[HoldingLine]:
 def holdings_of_all(version: Readable, accounts: Sequence[bytes]) -> Iterator[HoldingLine]:
     """Yield ``holdings_of`` each account. The accounts after the first must ascend.
 
-    Of many accounts, those before an asset's next holder are skipped. So an asset costs at most two rows for each of
-    its holders, however many empty accounts there are, such as those of finished programs.
+    With many accounts, it skips ahead to each asset's next holder. So an asset costs at most two rows for each of its
+    holders, however many empty accounts there are, such as those of finished programs.
     """
     first = len(accounts) if len(accounts) <= _FEW_ACCOUNTS else 1
     for account in accounts[:first]:
@@ -211,7 +211,7 @@ def native_of(version: Readable, account: bytes) -> int:
 
 
 def stakes_owned_by(version: Readable, account: bytes) -> Iterator[tuple[bytes, Stake]]:
-    """(identifier, stake) of an account's stakes, by identifier. It reads the whole table."""
+    """Yield (identifier, stake) of an account's stakes, by identifier. It reads the whole table."""
     for identifier, row in rows(version, Table.STAKES):
         stake = Stake.decode(row)
         if stake.account == account:

@@ -59,10 +59,10 @@ class MatchBudget:
 
 @dataclass(slots=True)
 class Effort:
-    """What the rules report about the cost of the current transaction, for its surcharge (``surcharges.py``).
+    """The current transaction's cost as reported by the rules, for its surcharge (``surcharges.py``).
 
-    ``is_counted`` only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where the
-    compiled core leaves a simple transaction to Python. ``work`` is that of its matches, legs and searches.
+    ``is_counted`` is set only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where
+    the compiled core leaves a simple transaction to Python. ``work`` is that of its matches, legs and searches.
     """
 
     is_counted: bool = False
@@ -100,10 +100,12 @@ class BlockContext:
     spec: Chainspec
     rules_version: int = FIRST_RULES
     is_rerun: bool = False
-    """Whether the transaction has crashed under rules that contain no faults. It then has no result to preserve, so a
-    rule may apply the fix of a later version."""
+    """Whether this is a second run, after the transaction crashed under a rules version without fault containment.
+
+    It then has no result to preserve, so a rule may apply the fix of a later version.
+    """
     cut_off_ms: int = 0
-    """The cut-off past which a backlog has delayed this settlement task; 0 if there is none."""
+    """The cut-off time that this settlement task has missed because of a backlog; 0 if it has missed none."""
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
     gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
     effort: Effort = field(default_factory=Effort, compare=False, repr=False)
@@ -116,7 +118,7 @@ class BlockContext:
         return self.cut_off_ms or self.time_ms
 
     def has(self, gate: Gate) -> bool:
-        """Return whether the block's rules version has this difference."""
+        """Return whether a gate applies in the block's rules version."""
         return self.rules_version >= gate.since
 
 
@@ -137,7 +139,7 @@ class Refused(InvalidInput):
 
 
 def shortened(rule: str) -> str:
-    """The name of a rule in at most 64 bytes of UTF-8."""
+    """Truncate a rule's name to 64 bytes of UTF-8."""
     data = rule.encode()
     return rule if len(data) <= MOST_RULE_BYTES else data[:MOST_RULE_BYTES].decode("utf-8", "ignore")
 

@@ -6,9 +6,9 @@ A version comes into force with the first block of an epoch, and stays until a g
     the first block of an epoch        has the greatest version that was activated from this epoch on or from an earlier
                                        one, but never less than its parent
 
-Activations stand in table RULES, where ``ActivateRules`` writes them. Version 1 does not know that operation: the way
-out of it is a signed file that each node reads. Its approvals are checked against the validators of the epoch that
-ends, so that all who have the file reach the same verdict, whenever they read it.
+``ActivateRules`` writes activations to table RULES. Version 1 lacks that operation, so its successor is activated by a
+signed file that each node reads. Its approvals are checked against the validators of the epoch that ends, so that all
+nodes with the file reach the same verdict, whenever they read it.
 
 Every header carries its version (``protocol_version``). Whoever replays or checks a chain reads it there.
 """
@@ -58,7 +58,7 @@ class RulesRow(TableRow):
 
 
 def activations(state: Readable) -> dict[int, int]:
-    """rules version -> the epoch from which on it is in force, of those that the ledger knows."""
+    """Return the first epoch of each rules version that the ledger has activated."""
     return {int.from_bytes(key, "big"): row.epoch for key, row in Books(state).rows(RulesRow)}
 
 
@@ -72,10 +72,10 @@ def is_approved(signed: ActivateRules, state: Readable, epoch: int, spec: Chains
 def rules_after(
     parent: Header, state: Readable, spec: Chainspec, *, epoch: int | None = None, signed: ActivateRules | None = None
 ) -> int:
-    """The rules version of the blocks above ``parent``, after which the state is ``state``.
+    """Return the rules version of a child of ``parent``. ``state`` is the state after ``parent``.
 
-    ``epoch``: that of the block above it, where it is not what the height says (a block that closes an epoch of
-    simplex). ``signed``: the activation that this node has read from its file.
+    Pass ``epoch`` if the child's height does not determine it, as for a closing block of Simplex. ``signed`` is the
+    activation from this node's rules file.
     """
     ending = spec.epoch_of(parent.height)
     beginning = spec.epoch_of(parent.height + 1) if epoch is None else epoch
@@ -100,7 +100,7 @@ def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec)
 
 
 def require_known(version: int, height: int) -> None:
-    """NodeStopped ``unknown_rules`` where this program cannot execute the block of this height."""
+    """Raise NodeStopped ``unknown_rules`` if this release cannot execute the block at this height."""
     if version not in RULES_VERSIONS:
         raise NodeStopped(
             f"height {height} needs rules version {version}, but this release supports only versions up to "

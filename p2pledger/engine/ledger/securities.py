@@ -1,7 +1,7 @@
 """The securities root: a hash of all holdings, independent of block producers (docs/reference/protocol/state.md).
 
-The state root commits to everything, also to native money, rewards, stakes, memories and the engine's own rows, which
-depend on who produced which block. Two networks that execute the same trades under different engines agree on the
+The state root commits to everything, including native money, rewards, stakes, replay records and the engine's own rows,
+which depend on who produced which block. Two networks that execute the same trades under different engines agree on the
 accounts, assets, holdings, locks, registers and parties, on everything that the market keeps, and therefore on this
 root.
 """

@@ -3,9 +3,8 @@
     chunk = [table, [[key, row], ...]]      canonical MessagePack
 
 Tables come in order, keys in order within and across the chunks of a table, and every chunk holds at least one row and
-as many as its size allows: one state and one chunk size make exactly one stream. Nothing in a stream needs to be
-trusted, for the root of what was imported decides: it must be the certified one, and a single missing, added or altered
-row gives another.
+as many as its size allows: one state and one chunk size make exactly one stream. A stream need not be trusted: the
+imported state must have the certified root, and one missing, added or altered row changes the root.
 """
 
 from __future__ import annotations
@@ -26,9 +25,9 @@ MAX_CHUNK_BYTES: Final = 917_504
 
 
 def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
-    """The stream of a version. A chunk stays within ``chunk_bytes`` unless a single row exceeds it.
+    """Yield a version's chunks. A chunk stays within ``chunk_bytes`` unless a single row exceeds it.
 
-    The stream lets go of the rows that it has passed. If the caller keeps no reference to ``version``, the rows that
+    The stream releases the rows that it has passed. If the caller keeps no reference to ``version``, the rows that
     later blocks have replaced are freed piece by piece, and a slow reader keeps only the rest of them in memory.
     """
     limit_bytes = min(max(chunk_bytes, 0), 2**32 - 1)
@@ -64,7 +63,10 @@ def _require_root(branch: core.Branch, root: bytes) -> None:
 
 
 def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
-    """Pass a stream on, and raise the PeerFault of ``import_chunks`` before it ends. It keeps hashes, and no rows."""
+    """Yield the chunks unchanged, and raise like ``import_chunks`` before the last is passed.
+
+    It keeps only hashes, not rows.
+    """
     with core.empty_state(KEY_WIDTHS).branch() as branch:
         for chunk in chunks:
             _add(branch, chunk, keeps_rows=False)
@@ -81,17 +83,17 @@ class Importer:
         self._branch = core.empty_state(KEY_WIDTHS).branch()
 
     def add(self, data: bytes) -> None:
-        """PeerFault ``malformed`` or ``too_large`` for a chunk that no export makes."""
+        """Import one chunk. Raises PeerFault ``malformed`` or ``too_large`` if it is invalid."""
         _add(self._branch, data, keeps_rows=True)
 
     def finish(self, root: bytes) -> core.Version:
-        """The imported version. PeerFault ``wrong_root`` unless ``root`` is its state root."""
+        """Return the imported version. Raises PeerFault ``wrong_root`` unless ``root`` is its state root."""
         _require_root(self._branch, root)
         return self._branch.commit()
 
 
 def import_chunks(chunks: Iterable[bytes], *, root: bytes) -> core.Version:
-    """The version of a stream, which must have this state root. PeerFault otherwise."""
+    """Import a stream, and return its version. Raises PeerFault if it is invalid or has another state root."""
     importer = Importer()
     for chunk in chunks:
         importer.add(chunk)

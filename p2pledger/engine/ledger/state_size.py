@@ -9,11 +9,11 @@ from p2pledger import core
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
 
 _ROW_OVERHEAD_BYTES: Final = 76
-"""What the tree adds to a row's key and value: a fork, the head of a leaf, and rounding."""
+"""The tree's overhead per row: an inner node, a leaf's header, and rounding."""
 
 
 class TableSize(NamedTuple):
-    """``kind`` is None unless kinds of rows share the table. ``size_bytes`` counts keys and values."""
+    """The size of a table, or of one ``kind`` of row in a shared table. ``size_bytes`` counts keys and values."""
 
     table: Table
     kind: int | None

@@ -139,14 +139,14 @@ class Table(IntEnum):
     NOTES = 61, 81
     OBLIGATIONS = 62, 81
     SHARED = 63, 81
-    """For every further feature. Each takes some unused values of ``PartRow.kind``."""
+    """The table for all further features. Each uses its own values of ``PartRow.kind``."""
 
 
 KEY_WIDTHS: Final[Mapping[int, int]] = MappingProxyType({table: table.key_width for table in Table})
 """Table -> width of its keys in bytes."""
 
 PART_KEY_WIDTH: Final = 81
-"""Width of the keys of a table that a part of the market shares among its kinds of rows."""
+"""The key width of the tables that several kinds of rows share."""
 
 NOBODY: Final = bytes(32)
 """The null account, for an optional account field."""
@@ -158,15 +158,15 @@ class AccountFlag(IntFlag):
     ORDERED = 1
     """a regulatory order covers it"""
     OMNIBUS = 2
-    """it holds for beneficiaries, of whom the ledger keeps the shares"""
+    """it holds for beneficiaries, whose shares the ledger records"""
     TRUST_LIMITED = 4
     """it has limited how much of some asset it accepts"""
     EXPELLED = 8
-    """its party is expelled. No guard asks for it: it concerns what the account signs, and trades in its name"""
+    """its party is expelled. No guard checks this: it affects the account's signatures, and trades in its name"""
     INDEBTED = 16
     """it is the debtor of an open obligation"""
     MERGING = 32
-    """it has just got an owner, and some of its holdings do not count as the owner's yet"""
+    """it has just been given an owner, and some of its holdings do not count as the owner's yet"""
     PROGRAM = 64
     """it is a program's"""
     POOL = 128
@@ -179,7 +179,7 @@ class AssetFlag(IntFlag):
     ORDERED = 1
     """a regulatory order covers it"""
     INACTIVE = 2
-    """described, and not (any more) active"""
+    """it has reference data, and is not active"""
     HOLDERS = 4
     """it has rules about who may hold it, and counters of its holders"""
     PERMISSIONED = 8
@@ -191,7 +191,10 @@ class AssetFlag(IntFlag):
     RECORDED = 64
     """a record date has ended, and not all of its holders are recorded yet"""
     CLAIMS = 128
-    """some trades of it may bring market claims. No guard asks for it: it leaves bulk settlement the others"""
+    """some of its trades may give rise to market claims.
+
+    No guard checks this; bulk settlement still handles its other trades
+    """
     MATURED = 256
     """its redemption's record date or its merger has passed: no units enter or leave its register"""
     COUNTING = 512
@@ -205,14 +208,14 @@ class AssetFlag(IntFlag):
 
 
 _NAMED_HEAD: Final = b"\x95\x02"
-"""How a row of REPLAY with the name of a rule begins."""
+"""The first bytes of a REPLAY row that has a rule's name."""
 _RUNS_HEAD: Final = b"\x96\x03"
 StoredRun: TypeAlias = tuple[str, int, int, bytes, int, bytes]
 """The fields of a ``RunReceipt``."""
 
 
 def parameter_key(number: int) -> bytes:
-    """``number`` counts the fields of ``Parameters`` from 1."""
+    """Return a parameter's key. ``number`` counts the fields of ``Parameters`` from 1."""
     return number.to_bytes(2, "big")
 
 
@@ -236,7 +239,10 @@ def replay_key(valid_until: int, transaction_id: bytes) -> bytes:
 
 
 def engine_key(number: int) -> bytes:
-    """Row 0 counts the native money; the others are the engine's own (``ledger/elections``)."""
+    """Return the key of a row in ENGINE.
+
+    Row 0 counts the native money, and the others are the engine's (``ledger/elections``).
+    """
     return number.to_bytes(8, "big")
 
 
@@ -286,8 +292,8 @@ class TableRow(Formed):
     Each rules version that adds fields (`since(5)`) makes the next row version. A row is written in the first one that
     holds it (``schema/growth.py``). The C core leaves a row version that it does not know to the rules in Python.
 
-    Three are written by hand below: the attributes of ``Account`` and ``Asset`` do not stand in the order of their
-    bytes, and both orders are relied on; ``ReplayRow`` has three versions.
+    Three rows have hand-written codecs. ``Account`` and ``Asset`` encode their attributes in another order than they
+    declare them, and both orders are relied on. ``ReplayRow`` has three versions.
     """
 
     __slots__ = ()
@@ -328,7 +334,7 @@ class TableRow(Formed):
 
 
 class PartRow(TableRow):
-    """Base of rows that share the table of their part with other kinds of rows (docs/internals/decisions.md).
+    """Base class of rows that share a table with other kinds of rows (docs/internals/decisions.md).
 
         class Pledge(PartRow):
             table: ClassVar[Table] = Table.COLLATERAL
@@ -387,10 +393,9 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Asset:
-    """ASSETS: ``issued`` and ``redeemed`` only grow; what is in circulation is their difference.
+    """ASSETS: ``issued`` and ``redeemed`` only grow; their difference is in circulation.
 
-    Amounts are in the smallest unit, ``decimals`` places behind the unit that people name. ``flags`` are those of
-    ``AssetFlag``.
+    Amounts are in the smallest unit, which is 10^-``decimals`` of a whole unit. ``flags`` are those of ``AssetFlag``.
     """
 
     table: ClassVar[Table] = Table.ASSETS
@@ -424,7 +429,7 @@ class Asset:
 
 @dataclass(frozen=True, slots=True)
 class Holding(TableRow):
-    """HOLDINGS: what one account holds of one asset. Free and locked together stay below 2^64.
+    """HOLDINGS: one account's balance of one asset. Free and locked together stay below 2^64.
 
     ``locked`` is all that is encumbered: the sum of the account's rows for the asset in LOCKS and in ENCUMBRANCES. A
     row of zeros is not kept.
@@ -446,7 +451,7 @@ class Holding(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Lock(TableRow):
-    """LOCKS: what one controller may release of a holding. A row of zero is not kept."""
+    """LOCKS: the part of a holding that one controller may release. A row of zero is not kept."""
 
     table: ClassVar[Table] = Table.LOCKS
 
@@ -458,7 +463,7 @@ class Lock(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Register(TableRow):
-    """REGISTERS: the depository's account, without whose signature no asset enters the register, and a title."""
+    """REGISTERS: a register's title, and its depository, which must sign for every asset that enters it."""
 
     table: ClassVar[Table] = Table.REGISTERS
 
@@ -468,7 +473,7 @@ class Register(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Party(TableRow):
-    """PARTIES: what a named account is called and which roles it plays.
+    """PARTIES: the name and roles of a registered account.
 
     ``lei`` (ISO 17442) and ``country`` (ISO 3166, two letters) are empty, and ``sponsor`` is ``NOBODY``, for the
     members of the genesis, whom nobody registered.
@@ -486,7 +491,7 @@ class Party(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Flow(TableRow):
-    """FLOWS: what has come into an asset's register from others, and gone out to them. Both only grow."""
+    """FLOWS: the units of an asset that have arrived from other registers, and departed to them. Both only grow."""
 
     table: ClassVar[Table] = Table.FLOWS
 
@@ -513,8 +518,8 @@ class ValidatorsRow(TableRow):
 class ReplayRow:
     """REPLAY: the height and the receipt of a transaction that was authorised and executed.
 
-    ``rule`` names what refused it, where a rule of the market did; such a row has version 2, others version 1.
-    A row with the ``runs`` of programs has version 3.
+    ``rule`` names the market rule that refused it, if any; such a row has version 2, others version 1. A row with the
+    ``runs`` of programs has version 3.
     """
 
     table: ClassVar[Table] = Table.REPLAY
@@ -555,10 +560,10 @@ class Native(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Stake(TableRow):
-    """STAKES: native money that ``account`` has put behind ``key`` at height ``since_height``.
+    """STAKES: native money that ``account`` has staked on ``key`` at height ``since_height``.
 
-    Under pos the key produces blocks with it, and each of them puts ``since_height`` to its own height; under dpos the
-    key is the delegate for whom it votes. No transfer, lock or restriction of anything else reaches a stake.
+    Under pos the key produces blocks with it, and each of them resets ``since_height`` to its own height; under dpos
+    the key is the delegate for whom it votes. Transfers, locks and restrictions of other assets never affect a stake.
     """
 
     table: ClassVar[Table] = Table.STAKES

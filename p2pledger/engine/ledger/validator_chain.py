@@ -18,9 +18,10 @@ __all__ = ["ValidatorChain"]
 
 
 class ValidatorChain:
-    """Knows the validators of the epochs 0 to ``epoch``. ``changes`` has each set with the first epoch that it served.
+    """The validators of epochs 0 to ``epoch``. ``changes`` has each distinct set, with its first epoch.
 
-    The arguments of these names continue a chain that was checked before. InvalidInput ``wrong_engine``.
+    Pass ``changes`` and ``epoch`` to continue a chain that was verified before. Raises InvalidInput ``wrong_engine``
+    unless the engine is Simplex.
     """
 
     def __init__(self, genesis: Genesis, changes: Iterable[Validators] = (), epoch: int = 1) -> None:

@@ -142,7 +142,9 @@ class Admitted(Effect):
 
 @dataclass(frozen=True, slots=True)
 class TellFinal(Effect):
-    """Final outcomes for a client: ids (n x 32 bytes), codes (n x 4 bytes), and the names of refusing rules by index."""
+    """Final outcomes for a client: ids (n x 32 bytes), codes (n x 4 bytes), and the names of
+    refusing rules by index.
+    """
 
     client: int
     height: int

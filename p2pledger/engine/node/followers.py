@@ -43,7 +43,9 @@ class _Outcome:
 
 
 class Followers:
-    """The sessions that get provisional outcomes, and the outcomes that they were sent for blocks that are not final."""
+    """The sessions that get provisional outcomes, and the outcomes that they were sent for blocks
+    that are not final.
+    """
 
     def __init__(self, parameters: Parameters, desk: Desk, pool: BatchPool, chain: Chain) -> None:
         self._limit_bytes = parameters.max_transaction_bytes

@@ -339,7 +339,9 @@ class Intake:
         return closed
 
     def _make_batches(self, transactions: list[bytes], segments: tuple[Segment, ...]) -> None:
-        """Make one batch, or several if blocks have a work limit: a batch above ``block_work`` would never be executed."""
+        """Make one batch, or several if blocks have a work limit: a batch above ``block_work``
+        would never be executed.
+        """
         if not self._limits.work:
             self._make_batch(transactions, segments)
             return

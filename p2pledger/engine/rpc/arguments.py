@@ -60,7 +60,7 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
 
 
 def same_arguments(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
-    """Show type checkers the parameters of ``model`` for a blocking function that passes its own on to it."""
+    """Give a blocking wrapper the parameters of ``model``, for type checkers."""
     return lambda blocking: blocking
 
 

@@ -1,7 +1,7 @@
 """Lets concurrent calls share requests.
 
-No timer is involved. A request leaves as soon as the tasks that are running have had their turn, and takes whatever is
-queued by then. While the allowed number of requests is in flight, the queue grows, and so does the next request.
+No timer is involved. A request leaves as soon as the runnable tasks have yielded, and takes whatever is queued by then.
+While the allowed number of requests is in flight, the queue grows, and so does the next request.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from p2pledger.engine.rpc.connection import Connection
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 MAX_QUEUED: Final = 4_096
-"""Calls in the queue. Further ones wait for room."""
+"""The maximum number of queued calls. Further ones wait for room."""
 _MAX_BYTES: Final = 65_536
-"""Size of a shared request. A larger call has a request of its own."""
+"""The maximum size of a shared request. A larger call gets its own request."""
 
 
 class _Call(Generic[_Item, _Result]):
@@ -31,7 +31,10 @@ class _Call(Generic[_Item, _Result]):
 
 
 class Batcher(Generic[_Item, _Result]):
-    """``send`` returns a result for each item. It runs in a task of the connection, which no caller can cancel."""
+    """Combines calls into requests.
+
+    ``send`` returns a result for each item, and runs in a task that no caller can cancel.
+    """
 
     def __init__(
         self,

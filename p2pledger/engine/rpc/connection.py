@@ -46,7 +46,7 @@ _LEAST_PAUSE_S: Final = 0.05
 _MOST_PAUSE_S: Final = 1.0
 """The longest pause between two rounds in which no node could be reached."""
 _WAKE_S: Final = 10.0
-"""How long a call looks for a node after ``rest``."""
+"""How long a call searches for a node after ``Connection.rest``."""
 
 
 class NodeRefused(P2PLedgerError):
@@ -231,9 +231,7 @@ class Connection:
         return has_session
 
     async def _renew(self) -> bool:
-        """Like ``try_reconnect``, for a read. The reader is not told of the lost session, so ``wait_settled`` reports
-        it.
-        """
+        """Like ``try_reconnect``, but for a read. The lost session is still reported later, by ``wait_settled``."""
         self.check_loop()
         async with self._renewing:
             if self._session.ending is not None:
@@ -332,7 +330,7 @@ class Connection:
 
     @property
     def why_late(self) -> str:
-        """The known reason why nothing becomes final, or ""."""
+        """Return the known reason why transactions are not becoming final, or ""."""
         return " | ".join(filter(None, (self.unreachable, self._trouble())))
 
     @property
@@ -382,7 +380,7 @@ class Connection:
         return question.answer
 
     def _hear(self, message: Message) -> bool:
-        """Handle a message that answers no request. Return whether a client may receive it."""
+        """Handle a message that is not an answer to a request. Return whether it is valid for a client to receive."""
         return False
 
     def _close(self) -> None:

@@ -2,11 +2,11 @@
 
 A client looks for another node when an answer is marked stale, when its node takes no submissions, and when its node
 has been silent for some seconds. It asks the other nodes over sessions of their own, and leaves its node only for one
-that is current, so a network without a quorum costs no session. An answer from below a height that the client has
-already seen counts as stale.
+that is current, so it keeps its session when the whole network lacks a quorum. An answer from below a height that the
+client has already seen counts as stale.
 
-A read whose session is lost tries each known node once, and is repeated there. Calls that should also outlast the
-restart of their only node run in ``answered``.
+A read whose session is lost tries each known node once, and is repeated there. Use ``answered`` for calls that must
+also survive a restart of their only node.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _MIN_PAUSE_S: Final = 0.01
 _MAX_PAUSE_S: Final = 0.25
 _LEARN_EVERY_S: Final = 60.0
 _MAX_LOSSES: Final = 3
-"""Sessions that one read may replace. A node may accept each session and then drop it."""
+"""The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
 _T = TypeVar("_T")
 _Answer: TypeAlias = Answer | MarkedAnswer
 _HEIGHT_FIRST: Final = frozenset({"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"})
@@ -65,13 +65,13 @@ class Failover(Connection):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self.learn_places: Callable[[Failover], Awaitable[None]] | None = None
-        """Asks a node for the others, so that ``places`` knows them."""
+        """A callback that asks a node for the addresses of the others, and adds them to ``places``."""
         self._learn_due_s = trio.current_time() + _LEARN_EVERY_S
         self._searching = trio.Lock()
         self._search_due_s = -inf
         self._moves = 0
         self._unmarked: tuple[Session, int] = session, 0
-        """The height that the node of a session has shown, if it is of wire version 1."""
+        """A session of wire version 1, and the height that its node has reported."""
 
     async def ask_node(self, kind: str, *arguments: Value) -> _Answer:
         """Return the answer of this client's node, current or not. The client stays with the node."""
@@ -166,7 +166,7 @@ class Failover(Connection):
     async def _wait_or_move(
         self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False, within_s: float = inf
     ) -> None:
-        """Wait for something, at most ``within_s``, and meanwhile leave a node that hangs or is not current."""
+        """Run ``wait`` for at most ``within_s``. Meanwhile, move away from a node that hangs or is not current."""
         with trio.move_on_after(SILENCE_S):
             await wait()
             return
@@ -213,7 +213,7 @@ class Failover(Connection):
         return [place for place in places if place.node_key != self.node.node_key]
 
     async def _search(self, to_submit: bool) -> Place | None:
-        """Return the first other node that is fit. Those that are not may know further ones."""
+        """Return the first other node that is suitable. Unsuitable ones are asked for further addresses."""
         found: list[Place] = []
         asked: set[Place] = set()
 
@@ -259,7 +259,7 @@ async def answered(
 ) -> _T:
     """Return the result of ``ask``, which must only read. After a lost session it waits for a node and asks again.
 
-    ``has_sent`` tells a caller who times out that the transaction before this read is final.
+    With ``has_sent``, a timeout's message says that the preceding transaction is already final.
     """
     for client in clients:
         client.check_loop()

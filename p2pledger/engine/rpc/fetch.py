@@ -58,14 +58,17 @@ async def fetch_turns(
 async def fetch_finality(
     client: NodeQueries, chain: ValidatorChain, height: int, keep: Callable[[Turn], None] = lambda turn: None
 ) -> Finality:
-    """The proved header of a height. RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
+    """Fetch and verify the header at a height. Raises RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
     headers, certificate, epoch = await fetch_certified(client, height)
     await fetch_turns(client, chain, epoch, keep)
     return chain.check(headers, certificate)
 
 
 async def fetch_certified(client: NodeQueries, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
-    """Return the headers from a height up to the first with a finalisation, that, and its epoch. Nothing is checked."""
+    """Fetch the headers from a height up to the first with a finalisation.
+
+    Return them, the finalisation and its epoch, unverified.
+    """
     headers: list[bytes] = []
 
     async def climb() -> tuple[int, bytes] | None:

@@ -41,7 +41,7 @@ _ReplyT = TypeVar("_ReplyT", bound=Reply)
 
 
 class NodeQueries(Failover):
-    """A session that asks a node. Clients use it, and so do nodes that join or compare their state."""
+    """A session for querying a node. Clients use it, and so do nodes that join or compare their state."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)

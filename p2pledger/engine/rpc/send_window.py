@@ -22,7 +22,7 @@ _MAX_PAUSE_MS: Final = 5_000
 
 
 class SendWindow:
-    """Counts transactions from ``enter`` to ``leave``. Senders enter in the order in which they came."""
+    """Limits the transactions in flight, between ``enter`` and ``leave``. Senders enter in arrival order."""
 
     def __init__(self, size: float = inf) -> None:
         self._size = size
@@ -42,7 +42,7 @@ class SendWindow:
         return int(max(0, min(limit, self._size - self._in_flight)))
 
     async def wait(self) -> None:
-        """Wait until there is room. It is no checkpoint if there is room and nobody waits."""
+        """Wait until there is room. It is not a Trio checkpoint if there is room and no other task waits."""
         if self._line.locked() or not self.room(1):
             async with self._line:
                 while not self.room(1):

@@ -68,9 +68,9 @@ def accept(mark: Staleness) -> None:
 
 @contextmanager
 def preparing() -> Iterator[None]:
-    """For the reads that prepare a transaction. A stale state will do, since the ledger validates the transaction.
+    """Allow stale reads while a transaction is prepared, since the ledger validates it anyway.
 
-    An error such as an unknown account is an answer, however, and must not rest on a stale state.
+    An error such as an unknown account must not come from a stale state, however, and becomes ``StaleAnswer``.
     """
     outer = _accepting.get()
     with allow_stale(outer) as marks:

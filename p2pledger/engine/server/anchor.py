@@ -112,7 +112,9 @@ def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...]
 def _named_snapshot(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> Snapshot:
-    """Return the snapshot at a height, after checking that it is intact and claims the root in the next, proved header."""
+    """Return the snapshot at a height, after checking that it is intact and claims the root in the
+    next, proved header.
+    """
     above = final_block(store, height + 1).header
     if validators is not None:
         headers, certificate = headers_to_certificate(store, height + 1)

@@ -204,7 +204,9 @@ class _OrderedNode:
         self._stop.set()
 
     def _take_now(self, orders: trio.lowlevel.FdStream) -> None:
-        """Execute the commands that have already arrived, since the task in ``take`` may be scheduled after the driver."""
+        """Execute the commands that have already arrived, since the task in ``take`` may be
+        scheduled after the driver.
+        """
         try:
             self._unread += os.read(orders.fileno(), _PIPE_BYTES)
         except OSError:  # The pipe is empty or closed.

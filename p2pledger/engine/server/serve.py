@@ -383,7 +383,9 @@ class OpenNode:
 
     @property
     def _may_produce(self) -> bool:
-        """Whether the genesis lets this node produce blocks: as a validator, a staker, or a miner in a public network."""
+        """Whether the genesis lets this node produce blocks: as a validator, a staker, or a miner
+        in a public network.
+        """
         if self.config.read_only:
             return False
         key, genesis = self.keypair.public_key, self.genesis

@@ -144,7 +144,10 @@ class WatchedSigner(Keypair):
 
 
 def _in_time(sign: Callable[[], bytes]) -> bytes:
-    """Sign in a thread, because ending or starting the signer's process can block too. A late signature is discarded."""
+    """Sign in a thread, because ending or starting the signer's process can block too.
+
+    A late signature is discarded.
+    """
     result = Future[bytes]()
 
     def run() -> None:

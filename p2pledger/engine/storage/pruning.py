@@ -105,7 +105,9 @@ def _can_shrink(file: Connection) -> bool:
 
 
 def _shrink(file: Connection) -> None:
-    """Return free pages to the file system, one per statement: some Python versions run only a statement's first step."""
+    """Return free pages to the file system, one per statement: some Python versions run only a
+    statement's first step.
+    """
     if _can_shrink(file):
         for _ in range(min(_SLICE_PAGES, file.rows("PRAGMA freelist_count")[0][0])):
             file.rows("PRAGMA incremental_vacuum(1)")

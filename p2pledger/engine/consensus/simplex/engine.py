@@ -1,6 +1,6 @@
 """The rules of Simplex for one validator in one epoch.
 
-The theory, and what the marks [P1] to [P5] and [D] mean, stands at the top of the package.
+The package's docstring explains the theory, and the marks [P1] to [P5] and [D].
 """
 
 from __future__ import annotations
@@ -63,7 +63,10 @@ _RESENT_FINALISE_VOTES: Final = 4
 _ANSWERED_CERTIFICATES: Final = 64
 _ASKED_VIEWS: Final = 64
 _FALLBACK_VIEWS: Final = 256
-"""[D] Views without collectors after a resend. Among few validators a cut link fails a collector in each rotation."""
+"""[D] The number of views without collectors after a resend.
+
+With few validators, one cut link would fail a collector in every rotation.
+"""
 _COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
 """[D] For each kind of vote, the offsets of the later views whose leaders collect it."""
 
@@ -71,12 +74,12 @@ _COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.
 class Simplex(Engine):
     """A consensus engine for the validators of one epoch.
 
-    ``keypair`` None, one that is not a validator's, or ``may_vote=False`` makes an observer: it follows certificates
-    and blocks and signs nothing. ``recovered`` is where it starts from (``Recovered.at_genesis`` the first time).
+    Without a validator's ``keypair``, or with ``may_vote=False``, it is an observer, which follows certificates and
+    blocks and signs nothing. ``recovered`` is its initial state (``Recovered.at_genesis`` the first time).
     ``last_height`` is the height with which the epoch ends; None for one that never does. ``previous`` is the
-    certificate that ended the epoch before, for peers that have not got so far (``succeed`` passes it on).
-    ``quorum`` and ``faults`` exist for tests only: they replace the quorum of the validators, or break a rule, so that
-    a simulator can show that its checkers notice what that leads to.
+    certificate that ended the epoch before, for peers that are still in it (``succeed`` passes it on). ``quorum`` and
+    ``faults`` exist for tests only: they replace the quorum of the validators, or break a rule, to prove that the
+    simulator's checkers notice the consequences.
     """
 
     def __init__(
@@ -125,7 +128,7 @@ class Simplex(Engine):
         self._tree = Tree(recovered.final, own_blocks)
         self._rounds = Rounds(network_id, validators, recovered.final.view)
         self._final_certificate: Certificate | None = None
-        """The newest one; it runs ahead of the tree's final block while blocks are missing."""
+        """The newest finalisation. It is ahead of the tree's final block while blocks are missing."""
         self._unlinked: dict[int, Certificate] = {}
         self._to_finalise: list[int] = []
         """The views that were notarised since ``_finalise`` last ran."""
@@ -147,7 +150,7 @@ class Simplex(Engine):
         self._work_since_ms: int | None = None
         self._node_has_work = False
         self._unshared: list[tuple[int, Certificate]] = []
-        """Certificates to pass on, and when, in the order of time."""
+        """The certificates to forward, each with its due time, in time order."""
         self._resends = 0
         self._resend_at_ms: int | None = None
         self._timer_at_ms: int | None = None
@@ -191,7 +194,7 @@ class Simplex(Engine):
 
     @property
     def has_work(self) -> bool:
-        """Whether timers run."""
+        """Whether there is unfinished work, so that timers run."""
         return self._work_since_ms is not None
 
     @property
@@ -217,8 +220,8 @@ class Simplex(Engine):
     def set_collectors(self, keys: frozenset[bytes], *, announces: bool, overlaps: bool) -> None:
         """[D] Name the validators to which votes may go instead of to everybody; none by default.
 
-        ``announces``: other validators may send their votes here, so this one passes on what it collects at once.
-        ``overlaps``: a proposal does not wait until its parent is final. Without collectors it never does.
+        ``announces`` means that others may send their votes here, so this node broadcasts the resulting certificates at
+        once. With ``overlaps``, or without collectors, a proposal does not wait until its parent is final.
         """
         self._collectors, self._announces, self._overlaps = keys, announces, overlaps
 
@@ -233,7 +236,7 @@ class Simplex(Engine):
         self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
 
     def collector(self, view: int) -> bytes | None:
-        """Return the key of a view's leader, unless it cannot collect or is taken for dead."""
+        """Return the key of a view's leader, unless it cannot collect votes or is presumed dead."""
         if view < self._collects_from_view:
             return None
         leader = self._validators.leader(view)
@@ -524,7 +527,10 @@ class Simplex(Engine):
             self._accept(certificate, sender)
 
     def _rival(self, certificate: Certificate) -> Certificate | None:
-        """A certificate held here with which this one, if valid, proves that more than f validators are faulty."""
+        """Return a held certificate that conflicts with this one.
+
+        If both are valid, more than f validators are faulty.
+        """
         held = self._rounds.get(certificate.view)
         final = self._final_certificate
         same_kind = None if held is None else held.certificates.get(certificate.kind)
@@ -710,10 +716,11 @@ class Simplex(Engine):
             del self._unlinked[old]
 
     def _share_later(self, certificate: Certificate, *, is_collected: bool) -> None:
-        """[D] The paper passes every certificate on at once, but nearly always all validators have it already.
+        """[D] Schedule a certificate for later forwarding. The paper forwards at once, but usually all validators have
+        it.
 
-        For one that its collector has broadcast the delay must outlast a slow view, or each view would take n * n
-        messages again.
+        If its collector has broadcast it, the delay must outlast a slow view, or each view would take n * n messages
+        again.
         """
         delay_ms = self._pace.interval_ms if is_collected else self._pace.share_ms
         insort(self._unshared, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
@@ -742,7 +749,10 @@ class Simplex(Engine):
     # --- conclusions ------------------------------------------------------------------------------------------------
 
     def _link(self) -> bool:
-        """[P5] Hands over notarised blocks, parents first, and the final one; notes which blocks are missing."""
+        """[P5] Report notarised blocks to the node, parents first, and then the final one.
+
+        Record the missing blocks.
+        """
         tree, final = self._tree, self._final_certificate
         tree.missing.clear()
         if final is not None and final.view > tree.final.view:
@@ -763,7 +773,7 @@ class Simplex(Engine):
         return False
 
     def _connect(self, certificate: Certificate) -> bool:
-        """Hands over a certified block with those of its ancestors that are not linked yet, if all are here."""
+        """Report a certified block and its unlinked ancestors to the node, if all of them are held."""
         link = self._tree.connect(certificate)
         if link.leaves_out_final:
             self._out.append(Contradiction(self._tree.final_proof, certificate))
@@ -775,7 +785,7 @@ class Simplex(Engine):
         return link.complete
 
     def _finalise(self) -> bool:
-        """[P4] A finalise vote for each notarised view that this validator did not vote to nullify.
+        """[P4] Vote to finalise each notarised view that this validator did not vote to nullify.
 
         It never waits for payload: the notarisation proves that more than f honest validators hold it. In a view that
         is nullified too the vote would be in vain.
@@ -834,7 +844,7 @@ class Simplex(Engine):
         return True
 
     def _notarise(self) -> bool:
-        """[P3] At most one notarise vote in a view, for the leader's first proposal, if all about it is right."""
+        """[P3] Vote to notarise the leader's first proposal if it is valid, at most once per view."""
         held = self._rounds.get(self._view)
         if self._signer is None or held is None or held.proposal is None or VoteKind.NOTARISE in held.own:
             return False
@@ -875,7 +885,9 @@ class Simplex(Engine):
         return None if parent is None else self._tree.linked[parent]
 
     def _parent_of_proposal(self, view: int, parent: bytes) -> BlockRef | None:
-        """[P3] The parent, if its notarisation and the nullifications of the gap are all held and it is linked."""
+        """[P3] Return a proposal's parent if it is linked, and its notarisation and the gap's
+        nullifications are held.
+        """
         right, in_doubt = self._rounds.is_parent(view, parent, self._base())
         if in_doubt is not None:
             self._want_certificates(*in_doubt)
@@ -953,9 +965,9 @@ class Simplex(Engine):
     def _resend(self) -> None:
         """[D] Resend this node's votes that no certificate covers yet, and the newest certificates.
 
-        With the vote for a proposal goes the proposal, whoever made it: a leader that showed it to few, on purpose or
-        not, neither stops the others nor leaves those few waiting for them. After collected votes the first resend
-        has only the votes: they are all that a collector can keep back, and the network may just be slow.
+        A notarise vote is resent with its proposal, so a leader that sent the proposal to only a few nodes cannot stall
+        the view. After collected votes the first resend has only the votes: a collector can withhold nothing else, and
+        the network may just be slow.
         """
         if self._signer is None:
             if self._has_work():
@@ -1037,7 +1049,7 @@ class Simplex(Engine):
         return self._view_began_ms() + grace_ms
 
     def _set_timer(self) -> None:
-        """One timer for the nearest time: leaving the view, resending, sharing a certificate, an empty block."""
+        """Set one timer for the earliest of the view timeout, a resend, forwarding a certificate and an empty block."""
         if self._ended:
             self._work_since_ms = None
             if self._timer_at_ms is not None:

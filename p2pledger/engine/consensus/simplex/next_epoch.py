@@ -19,7 +19,7 @@ Early = ProposalArrived | CertificateArrived | VoteArrived
 
 
 class EarlyMessages:
-    """At most 14 messages from each of at most ``senders`` peers."""
+    """The buffered messages of the next epoch: at most 14 from each of at most ``senders`` peers."""
 
     __slots__ = ("_held", "_senders")
 

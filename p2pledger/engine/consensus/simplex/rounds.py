@@ -1,12 +1,12 @@
-"""What is known of the views above the final one: votes, certificates, a proposal. A finalisation supersedes the rest.
+"""The votes, certificates and proposal of each view above the final one. A finalisation supersedes earlier views.
 
     final view              rounds above it                                   the current view
     ---------- + ---------- + ---------- + ---------- + ---------- + --------------------------------
     finalised    notarised    nullified    nullified    notarised    votes, a proposal, the timer
 
-A block may stand on a parent if the parent is notarised and every view between the two is nullified: ``best_parent``
-finds one for an own block, ``is_parent`` judges somebody else's. Both also say which views are in doubt, because
-a certificate that is missing here may well exist.
+A block may extend a parent if the parent is notarised and every view between the two is nullified: ``best_parent``
+finds one for this node's block, and ``is_parent`` validates another leader's. Both also return the views whose
+certificates are missing here and may exist elsewhere.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Rounds:
         return self.top_notarised > self.final_view
 
     def supersede(self, view: int) -> None:
-        """A block of this view is final: nothing at or below it matters any more."""
+        """Drop the rounds up to this view, which has a final block."""
         self.final_view = view
         self.top_notarised = max(self.top_notarised, view)
         for old in [old for old in self._rounds if old <= view]:
@@ -120,7 +120,8 @@ class Rounds:
         return None, (missing[-1], missing[0]) if missing else None
 
     def is_parent(self, view: int, parent: bytes, base: bytes) -> tuple[bool, Views | None]:
-        """[P3] Whether a block of ``view`` may stand on ``parent``: notarised, and the gap nullified.
+        """[P3] Whether a block of ``view`` may extend ``parent``, which must be notarised, with the views between
+        nullified.
 
         The second value names views in doubt: either nullifications are missing, or the parent's notarisation, perhaps
         of a view that is nullified as well.

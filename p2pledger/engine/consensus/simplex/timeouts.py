@@ -22,7 +22,7 @@ _MAX_STRETCH: Final = 4
 
 
 class Pace:
-    """Timeouts in milliseconds, and which leaders are taken for dead (``silent``: signers)."""
+    """The timeouts in milliseconds. ``silent`` has the signer indexes of the leaders that are presumed dead."""
 
     __slots__ = (
         "_base_ms",

@@ -1,4 +1,4 @@
-"""The blocks above the final one: which are known, which were handed over, and which are missing.
+"""The blocks above the final one: which are known, which were reported to the node, and which are missing.
 
 Blocks become known to the node in the order of the chain: *linked* ones have been handed over as notarised; a
 certified block with a missing ancestor waits until the ancestor has been fetched.
@@ -25,11 +25,11 @@ class Link:
     """Newly linked blocks, parents first."""
     complete: bool = True
     leaves_out_final: bool = False
-    """The chain does not contain the final block: more than f validators are faulty. Said once for each block."""
+    """Whether the chain omits the final block, so that more than f validators are faulty. It is set once per block."""
 
 
 class Tree:
-    """``final`` is the last block that was handed over as final, ``final_proof`` its certificate if it is known."""
+    """The known blocks. ``final`` is the last one reported as final, and ``final_proof`` its certificate, if known."""
 
     __slots__ = ("_blocks", "_deepest", "_foreign", "_stored", "final", "final_proof", "linked", "missing")
 
@@ -38,7 +38,7 @@ class Tree:
         self.final_proof: Certificate | None = None
         self.linked: dict[bytes, BlockRef] = {final.id: final}
         self.missing: dict[bytes, Certificate] = {}
-        """Blocks that a certificate made necessary, with that certificate."""
+        """The missing blocks, each with the certificate that requires it."""
         self._blocks: dict[bytes, Block] = {}
         self._stored: set[bytes] = set()
         self._deepest: dict[bytes, bytes] = {}
@@ -65,8 +65,8 @@ class Tree:
     def connect(self, certificate: Certificate) -> Link:
         """Links a certified block with those of its ancestors that are not linked yet, if all are here.
 
-        ``_deepest`` remembers how far down the way is known, so that fetching a long chain block by block costs one
-        step for each block.
+        ``_deepest`` remembers the lowest known ancestor, so that fetching a long chain block by block costs one step
+        for each block.
         """
         if certificate.block in self._foreign:
             return Link(complete=False)

@@ -1,9 +1,9 @@
 """The state that decides who may produce the next block, in one module for each engine.
 
 Every file has the same two writers and its own readers. ``found`` writes the engine's first rows into the genesis
-state; ``open_block`` keeps them, before the transactions of a block are executed. The readers are pure functions of a
-version: the node makes of them what its engine asks for. Under simplex and poa there is nothing to keep: whoever is
-seated, takes turns.
+state; ``open_block`` updates them, before the transactions of a block are executed. The readers are pure functions of a
+version: the node converts their results for its engine. Simplex and poa need no rows, since their validators simply
+rotate.
 """
 
 from __future__ import annotations

@@ -6,20 +6,19 @@ D. Larimer, "Delegated Proof-of-Stake (DPOS)", BitShares, 2014, for the election
 round: slot s is place ``s mod N`` in round ``s div N``. ``epoch_rounds`` rounds are an epoch.
 
 **Election.** The delegates of an epoch are the N keys with the most stake behind them in the state below its first
-block (ties by key), those on record in EVIDENCE left out, and those *suspended* put last. If they are fewer than N,
-the order of a round is repeated until the round is full. If nobody stands for election the old delegates stay.
+block (ties by key), without the keys reported in EVIDENCE, and with the *suspended* ones ranked last. If they are fewer
+than N, the order of a round is repeated until the round is full. If nobody stands for election the old delegates stay.
 
-**Who may be replaced at once.** What the delegates of one epoch have built gets final only with a quorum of them, and
-whoever is voted out builds no more. So of n delegates at most (n - 1) div 3, but at least one, go in an epoch, those
-with the fewest votes first, and as many come, those with the most votes first; the others wait for the next epoch.
-Those on record go at once and count among them. Fewer than four delegates cannot spare anybody: with two or three of
-them a change stops finality unless the one who goes comes back, so a network should have four or more.
+**Turnover.** An epoch's blocks become final only with a quorum of its delegates, and a delegate that is voted out stops
+producing. So at most (n - 1) div 3 of n delegates, but at least one, leave per epoch, fewest votes first. As many join,
+most votes first, and the others wait for the next epoch. Reported delegates leave at once, and count towards that
+limit. Fewer than four delegates cannot spare anybody: with two or three of them a change stops finality unless the one
+who goes comes back, so a network should have four or more.
 
 **Order.** In each round the delegates are shuffled anew (Fisher and Yates; R. Durstenfeld, Algorithm 235, CACM 7,
-1964), driven by the words of ``SHA-256(seed || round || counter)``, of which those are drawn again that would favour
-some places. With its first block in round r a delegate commits to a secret, and must reveal what it committed to in
-round r - 2: all commitments of a round were made before any secret of it was revealed. At the end of a round that has
-blocks
+1964), driven by the words of ``SHA-256(seed || round || counter)``, with rejection sampling to avoid bias. With its
+first block in round r a delegate commits to a secret, and must reveal what it committed to in round r - 2: all
+commitments of a round were made before any secret of it was revealed. At the end of a round that has blocks
 
     seed' = H("p2pl.sd1" || seed || the secrets revealed in the round, in the order of their delegates' keys)
 
@@ -94,7 +93,7 @@ def replaceable(count: int) -> int:
 
 
 def suspended(records: Sequence[Delegate]) -> tuple[bytes, ...]:
-    """The keys that are put last in the election after an epoch with these records, the worst first."""
+    """Return the keys that rank last in the election after an epoch with these records, the worst first."""
     faulty = sorted(
         (delegate for delegate in records if delegate.is_faulty),
         key=lambda delegate: (-delegate.withheld, -delegate.missed, delegate.key),
@@ -220,7 +219,7 @@ class Schedule:
 
 
 def last_epoch(state: Readable) -> tuple[int, tuple[Delegate, ...]]:
-    """The last epoch that is over, and what its delegates did in it."""
+    """Return the last completed epoch, and its delegates' records."""
     epoch, records = read_row(state, Table.ENGINE, _LAST_EPOCH, 2)
     return epoch, tuple(Delegate(*entry) for entry in records)
 

@@ -6,10 +6,10 @@ oldest 1:
 
     next = 99/100 * (sum of difficulties / N) * T * N (N + 1) / 2 / (sum over i of i * interval_i)
 
-The weights answer a change of the producers' power within some ten blocks and do not swing; the 99/100 corrects that
-intervals are exponentially distributed. Two clamps keep one block from doing much: no interval counts more than 6 T,
-and the weighted sum counts at least N^2 T / 20; so the next difficulty lies between about a sixth of the mean and ten
-times the mean. Times rise from block to block, so an interval is never below 1.
+The weights follow a change in the producers' power within some ten blocks, without oscillating; the 99/100 corrects
+that intervals are exponentially distributed. Two clamps limit the effect of one block: no interval counts more than 6
+T, and the weighted sum counts at least N^2 T / 20; so the next difficulty lies between about a sixth of the mean and
+ten times the mean. Times rise from block to block, so an interval is never below 1.
 
 A chain younger than N blocks is completed with imaginary blocks before its first one: of the first difficulty, and
 exactly T apart.

@@ -123,7 +123,10 @@ def found(branch: core.Branch, genesis: Genesis) -> None:
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
-    """PeerFault ``unknown_stake`` or ``wrong_proposer`` unless the proof names a stake behind the proposer's key."""
+    """Update the rows for a block.
+
+    Raises PeerFault ``unknown_stake`` or ``wrong_proposer`` unless its proof names a stake of the proposer's key.
+    """
     parameters, stake_id = spec.parameters, header.proof
     row = branch.get(Table.STAKES, stake_id) if len(stake_id) == 32 else None
     if row is None:

@@ -29,7 +29,10 @@ class Ranked(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ranking(PartRow):
-    """A single row: changes of stakes are ranked, and so are the older keys up to ``after``."""
+    """The progress of the ranking, in a single row.
+
+    Changed stakes are ranked, and so are the other keys up to ``after``.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 146

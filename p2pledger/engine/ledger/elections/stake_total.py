@@ -7,7 +7,7 @@ the stake on the keys of the latest producers. Stakes win by coin-age, which can
 the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
 
 Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
-stake adds up one more key, so that new stakes cannot keep the sum unfinished.
+stake advances the sum by one more key, so that new stakes cannot keep the sum unfinished.
 """
 
 from __future__ import annotations
@@ -53,8 +53,9 @@ class StakeTotal(PartRow):
 
     @property
     def is_filling(self) -> bool:
-        """Whether too few producers are recorded to show which stakes produce. A simulated block leaves it one key
-        short.
+        """Whether too few producers are recorded to show which stakes are active.
+
+        A simulated block records none, so one may be missing.
         """
         return len(self.producers) < _RECENT_BLOCKS - 1
 
