@@ -4,7 +4,7 @@ This module selects the compiled core (C behind Cython) where it was built, and 
 Python: the same names and results, far slower). ``P2PLEDGER_CORE=reference`` forces the reference core, and
 ``P2PLEDGER_CORE=compiled`` makes a missing compiled core an error. ``P2PLEDGER_LEVEL`` forces a lower CPU level.
 
-``p2pledger.validation`` has a safer interface to the kernels that programs need most.
+``p2pledger.validation`` has a safer interface to the kernels that applications need most.
 """
 
 import os
@@ -128,12 +128,12 @@ _reason: str
 
 
 def _verify_batch_by_libsodium(public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]) -> bytes:
-    """n flags, 1 = valid under ZIP 215. public_keys n x 32 bytes, signatures n x 64 bytes, n messages.
+    """Like ``verify_batch``, using libsodium. Return one flag per signature, 1 if it is valid under ZIP 215.
 
     libsodium's acceptance implies ZIP 215's: it demands everything that ZIP 215 demands and more (canonical y, no
-    small-order points, the equation without the cofactor). Its refusal implies nothing, so what it refuses goes to
-    the plain-integer check, and every flag is exact. An honest signature costs about 0.1 ms, a refused one about
-    1 ms more: callers bound n (max_batch_signatures for a batch), and with it the work of one call.
+    small-order points, the equation without the cofactor). Its refusal implies nothing, so a refused signature goes to
+    the plain-integer check, and every flag is exact. An honest signature costs about 0.1 ms, a refused one about 1 ms
+    more: callers bound n (max_batch_signatures for a batch), and with it the work of one call.
     """
     keys, both, signed = _reference.check_batch_arguments(public_keys, signatures, messages)
     flags = bytearray(len(signed))

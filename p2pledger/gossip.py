@@ -1,4 +1,4 @@
-"""Publish and subscribe between programs, without a ledger. The same calls work under Trio and asyncio.
+"""Publish and subscribe between processes, without a ledger. The same calls work under Trio and asyncio.
 
     from p2pledger import gossip
 

@@ -8,7 +8,7 @@
 
 ``with sync.Cluster(seed=7) as cluster`` starts a local network, and ``cluster.ledger("broker-1")`` connects to it. Both
 are thread-safe. In a notebook, use ``ledger = sync.connect(...)`` and ``cluster = sync.Cluster(seed=7).start()``; they
-stay open until ``close()`` or the end of the program. For asyncio use ``p2pledger.aio``, and for Trio
+stay open until ``close()`` or the end of the process. For asyncio use ``p2pledger.aio``, and for Trio
 ``p2pledger.connect``.
 """
 
@@ -80,7 +80,7 @@ _Wrapper = TypeVar("_Wrapper", bound="Blocking[Any]")
 
 
 class Blocking(Generic[_Inner]):
-    """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the program.
+    """A Trio object that runs in its own thread until the end of a ``with`` block, ``close`` or the process.
 
     One that is part of another, such as ``ledger.client``, shares its thread and is closed with it.
     """
@@ -232,7 +232,7 @@ class Buffered(Generic[_T]):
 
     @property
     def stale(self) -> Staleness | None:
-        """Set while a stream of events or executions has no current node, so that its silence means nothing."""
+        """Set while a stream of events or executions has no current node. An absence of items then proves nothing."""
         return getattr(self.inner, "stale", None)
 
     async def _fill(self) -> bool:

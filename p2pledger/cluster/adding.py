@@ -5,8 +5,8 @@
 3. The node enters the cluster, starts and catches up. An observer is complete now.
 4. A second proposal gives a validator its seat, which begins two epochs later.
 
-The seat comes last, since a small network needs a new validator for its quorum. Each step looks at the files and the
-ledger for what is done already, so an interrupted addition can be repeated.
+The seat comes last, since a small network needs a new validator for its quorum. Each step checks the files and the
+ledger to see whether it is already done, so an interrupted addition can be repeated.
 """
 
 from __future__ import annotations
@@ -280,7 +280,10 @@ async def _last_seats(client: Client) -> tuple[int, tuple[Validator, ...]]:
 
 
 async def _is_admitted(client: Client, reader: AdmitReader) -> bool:
-    """Raises InvalidInput ``name_taken`` if a node with another key has the name: a vote would replace that node."""
+    """Return whether the node is already a reader.
+
+    Raises InvalidInput ``name_taken`` if another key has its name, since a vote would replace that node.
+    """
     books = Books(TableReader((await table_rows(client, (ReaderRow.table,)))[1]))
     keys = {key[1:33] for key, row in books.rows(ReaderRow) if row.name == reader.name}
     seated = {seat.key for seat in (await _last_seats(client))[1] if seat.name == reader.name}

@@ -25,8 +25,8 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
     """Write the admission file for ``p2pledger network proposal make``. Return None if the genesis already admits the
     institution, or admits anybody.
 
-    ``is_new_key``: it was admitted, and only its node key has changed. ``say`` gets a sentence for each part of the
-    card that the file does not ask for as it stands.
+    ``is_new_key`` means that it is already admitted, and only its node key has changed. ``say`` gets a note for each
+    part of the card that the file omits or changes.
     """
     card, genesis = institution.card, load_genesis(institution.directory)
     is_public = genesis.profile == "public"

@@ -40,6 +40,6 @@ def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) ->
 
 
 def require_network(proposal: _Proposal, file: Path, consortium: Consortium) -> None:
-    """InvalidInput for a proposal that was made for another network."""
+    """Raise InvalidInput if the proposal is for another network."""
     if proposal.network_id != consortium.genesis.network_id:
         raise InvalidInput("the proposal is for another network", where=str(file), code="wrong_network")

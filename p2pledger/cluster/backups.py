@@ -1,8 +1,8 @@
 """Backups of an institution, and the new node key that a restored node gets.
 
-A backup is a ZIP file of its public files, its block log and snapshots, and its own queues. It holds no key and no
-vote log. So what is restored cannot vote with the old key: a vote log from yesterday would let it vote a second time,
-and differently, in views of today.
+A backup is a ZIP file of its public files, its block log and snapshots, and its own queues. It holds no key and no vote
+log. So a restored node cannot vote with the old key. With an old vote log it could cast conflicting votes in recent
+views.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ _KEPT: Final = re.compile(
 
 
 def back_up(institution: Institution, path: Path) -> int:
-    """Writes a new file, whole or not at all, while the node runs or not. Returns the final height in it."""
+    """Write a backup to a new file atomically, whether or not the node is running. Return the backup's final height."""
     directory, folder = institution.directory, institution.folder
     network_id, height = load_genesis(directory).network_id, 0
     if path.exists():
@@ -101,7 +101,10 @@ def back_up(institution: Institution, path: Path) -> int:
 
 
 def _is_beyond_repair(folder: Path, item: int | bytes) -> bool:
-    """Damage that the node has failed to repair must not prevent all backups. Other damage is reported to the node."""
+    """Return whether the node has already failed to repair this damage, which must not block all backups.
+
+    Report other damage to the node.
+    """
     for damage in Progress.load(folder).findings:
         if item.hex() in damage.why if isinstance(item, bytes) else damage.item == ("block", item):
             return True
@@ -110,7 +113,7 @@ def _is_beyond_repair(folder: Path, item: int | bytes) -> bool:
 
 
 def _require_anchor(scratch: Path, network_id: bytes) -> None:
-    """DamagedStore if the copied block log is pruned, and the snapshot at its start is not held whole."""
+    """Raise DamagedStore if the copied block log is pruned, and its anchor snapshot is missing or damaged."""
     if anchor := anchor_of(scratch):
         snapshot, _ = Snapshots(scratch / SNAPSHOTS_FOLDER, network_id=network_id).newest(at_most_height=anchor)
         if snapshot is None or snapshot.height != anchor:
@@ -234,7 +237,10 @@ def rekey(
 
 
 def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:
-    """Return whether the node's key is encrypted, and its token. After an interruption it is the last one retired."""
+    """Return whether the node's key is encrypted, and its PKCS#11 token.
+
+    After an interrupted rekey, the last retired key is examined.
+    """
     retired = sorted(folder.glob(f"retired-*/{KEY_FILE}"), key=lambda path: path.parent.stat().st_mtime_ns)
     paths = [*retired, *folder.glob(KEY_FILE)]
     data = paths[-1].read_bytes() if paths else b""  # A damaged file is a reason for a new key, so it is not parsed.
@@ -251,7 +257,10 @@ def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:
 
 
 def _require_unused(institution: Institution, key: Keypair) -> None:
-    """A key that has voted must not get an empty vote log. Only the keys that this directory knows are recognised."""
+    """Refuse a key that may have voted, since it must not get an empty vote log.
+
+    Only keys known to this directory are detected.
+    """
     if not key.is_external:
         raise InvalidInput("the new node key is not held by an external signer", code="usage")
     card, public_key = institution.card, key.public_key.hex()

@@ -1,7 +1,7 @@
 """Saves and restores a running cluster: blocks, votes, clocks, faults, and the state of its clients.
 
 All nodes are closed at one final height, and opened again, in the same processes, on the files that they had or on
-those of a snapshot (``snapshots.py``). One node never goes back alone.
+those of a snapshot (``snapshots.py``). A single node is never restored on its own.
 """
 
 from __future__ import annotations
@@ -145,8 +145,8 @@ class Worlds:
     async def _close_at_rest(self) -> Standing:
         """Close all validators at the same final height, with no transactions in flight.
 
-        An engine that makes blocks all the time never rests: its nodes are closed together, and the lowest one counts.
-        A node without a seat may be behind or down, since it has cast no votes that others could contradict.
+        An engine that always produces blocks is never idle. Its nodes are closed together, and the lowest height
+        counts. A node without a seat may be behind or down, since it has cast no votes that others could contradict.
         """
         seats = self._nodes.validators()
         nodes = [node for node in self._nodes if seats.signer_of(node.key) is not None]

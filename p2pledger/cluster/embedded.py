@@ -42,7 +42,7 @@ class _Handle(Generic[_LedgerT]):
 
     @property
     def address(self) -> tuple[str, int]:
-        """The host and port at which programs on this machine reach the node."""
+        """The host and port at which processes on this machine reach the node."""
         return self._node.host, self._node.port
 
     @property
@@ -52,7 +52,7 @@ class _Handle(Generic[_LedgerT]):
 
 
 class Node(_Handle[_LedgerT]):
-    """A node that runs in this program, from ``run_node`` of Trio or asyncio. Its type parameter is its ledger's."""
+    """A node that runs in this process, from ``run_node`` of Trio or asyncio. Its type parameter is its ledger's."""
 
     def __init__(
         self, node: HostedNode, ledger: _LedgerT, wait: Callable[[futures.Future[Any]], Awaitable[None]]
@@ -67,7 +67,7 @@ class Node(_Handle[_LedgerT]):
 
 
 class BlockingNode(_Handle[_LedgerT]):
-    """A node that runs in this program, from ``sync.run_node``, until the end of its ``with`` block or ``close``."""
+    """A node that runs in this process, from ``sync.run_node``, until the end of its ``with`` block or ``close``."""
 
     def __init__(self, node: HostedNode, open_ledger: _OpenLedger[_LedgerT]) -> None:
         with ExitStack() as opened:
@@ -104,7 +104,7 @@ class BlockingNode(_Handle[_LedgerT]):
 async def run_node(
     directory: str | Path, *, member: str = "", outbox: str | Path = "", ready_within_s: float = 60.0
 ) -> AsyncIterator[Node[Ledger]]:
-    """Run the node of an institution's ``directory`` inside this program, as ``p2pledger node run`` does.
+    """Run the node of an institution's ``directory`` inside this process, as ``p2pledger node run`` does.
 
     The block begins once the node hears a quorum and has caught up. The node stops when the block ends or is cancelled.
     If the node fails, the block is cancelled and raises the node's error, such as NodeStopped. ``member`` and
@@ -183,7 +183,10 @@ async def _wait_in_trio(future: futures.Future[Any]) -> None:
 
 
 async def _wait_in_asyncio(future: futures.Future[Any]) -> None:
-    """Unlike ``asyncio.wrap_future``, this neither raises the future's error nor passes a cancellation on to it."""
+    """Wait for a future.
+
+    Unlike ``asyncio.wrap_future``, this neither raises its error nor passes a cancellation on to it.
+    """
     loop, done = asyncio.get_running_loop(), asyncio.Event()
 
     def tell(_: futures.Future[Any]) -> None:

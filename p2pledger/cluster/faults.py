@@ -20,17 +20,20 @@ class Faults:
     """The faults injected since the last ``heal``. Pauses are tracked by the nodes' processes instead."""
 
     groups: tuple[tuple[str, ...], ...] = ()
-    """Parts of a cut network: nodes of different ones have no sessions with each other."""
+    """The groups of a partition. Nodes of different groups have no sessions with each other."""
     delays_ms: dict[frozenset[str], float] = field(default_factory=dict)
     """The extra one-way delay between each pair of nodes."""
     bandwidths_mbit: dict[str, float] = field(default_factory=dict)
-    """The uplink of a node; 0 without a bound."""
+    """By node, its uplink bandwidth; 0 means unlimited."""
     skews_ms: dict[str, float] = field(default_factory=dict)
     losses_percent: dict[frozenset[str], float] = field(default_factory=dict)
-    """Two nodes, or one for all its links -> the packets that are lost in each direction."""
+    """The packet loss in each direction, by pair of nodes, or by single node for all its links."""
 
     def cut(self, groups: Sequence[Sequence[str]], nodes: Sequence[str]) -> None:
-        """Cut the network. One group alone is cut off from all others. InvalidInput if a node stands in two."""
+        """Partition the network.
+
+        A single group is cut off from all others. Raises InvalidInput if a node is in two groups.
+        """
         named = [name for group in groups for name in group]
         for name in named:
             if named.count(name) > 1:
@@ -47,7 +50,10 @@ class Faults:
         self.delays_ms[frozenset((one, other))] = delay_ms
 
     def loss(self, name: str, loss_percent: float, to: str = "") -> None:
-        """Lose packets on all links of a node, or on the one ``to`` another; 0 ends that. InvalidInput."""
+        """Set the packet loss on all links of a node, or on its link ``to`` another; 0 removes it.
+
+        Raises InvalidInput.
+        """
         if name == to:
             raise InvalidInput(f"there is no link between {name} and itself", code="usage")
         _within(loss_percent, 0.0, _MAX_LOSS_PERCENT, "a loss", "%")
@@ -81,7 +87,10 @@ class Faults:
         return found
 
     def losses_from(self, name: str, nodes: Iterable[str]) -> dict[str, float]:
-        """Other node -> the share of packets that are lost on the way there. Losses on one link are independent."""
+        """Return the share of packets lost from this node to each other node.
+
+        Several losses on one link are independent.
+        """
         found: dict[str, float] = {}
         for other in set(nodes) - {name}:
             for ends, loss_percent in self.losses_percent.items():

@@ -1,8 +1,8 @@
-"""Runs the node of one directory in a thread of its own, for a program that hosts it (``embedded.py``).
+"""Runs the node of one directory in a thread of its own, inside a host application (``embedded.py``).
 
 The thread has its own Trio run, so the host's event loop and the node never wait for each other's tasks, and Ctrl-C
-reaches only the host. Unlike ``engine/server/process.py`` it leaves the process as it is. The host learns everything
-through futures, which threads, Trio and asyncio can all wait for.
+reaches only the host. Unlike ``engine/server/process.py`` it changes no process-wide settings. The host learns
+everything through futures, which threads, Trio and asyncio can all wait for.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class HostedNode:
         self._thread.start()
 
     def stop(self) -> None:
-        """Let the node store what it has, hang up and end. It returns at once."""
+        """Ask the node to store its records, disconnect and end. This returns at once."""
         with suppress(InvalidStateError):  # It was stopped before, perhaps by another thread at this moment.
             self._stopping.set_result(None)
 
@@ -120,7 +120,7 @@ class HostedNode:
             scope.cancel()
 
     def _announce(self, held: ExitStack) -> None:
-        """Enter a cluster's node in ``cluster.json`` until ``held`` ends, so that ``connect`` finds it."""
+        """List a cluster's node in ``cluster.json`` until ``held`` closes, so that ``connect`` finds it."""
         if self._cluster is None:
             return
         this = ProcessIdentity.of(os.getpid())

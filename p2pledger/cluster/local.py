@@ -1,7 +1,7 @@
 """Runs all nodes of a consortium on this machine.
 
-Starting: the directory is locked, the genesis and the keys are made (or read again), and the nodes start together
-(``nodes.py``). Stopping: every node is asked by closing its pipe, all at once.
+To start, it locks the directory, creates or loads the genesis and keys, and starts the nodes together (``nodes.py``).
+To stop, it closes all their control pipes at once.
 """
 
 from __future__ import annotations
@@ -255,7 +255,7 @@ class Cluster:
         self._nodes.is_shaped = kept.exists()
 
     async def _open_new(self) -> None:
-        """Gives a new ledger its sample assets. If nodes end meanwhile, the last error of one of them says why.
+        """Give a new ledger its sample assets. If nodes exit meanwhile, raise the last error of one of them.
 
         That error is more useful than a lost session, and with too few nodes the wait would never end.
         """
@@ -502,7 +502,7 @@ class Cluster:
         """Reset blocks, votes, clocks and faults to a snapshot, given as an object or by name.
 
         Running nodes keep their processes, and pending transactions are lost. This cluster's clients continue; those of
-        other programs should reconnect. Nodes that were added after the snapshot leave the cluster.
+        other processes should reconnect. Nodes that were added after the snapshot leave the cluster.
 
         Changes nothing if it raises InvalidInput for an unknown snapshot or a node that the cluster does not run
         (``external_validator``, ``external_node``), or P2PLedgerError ``disk``.

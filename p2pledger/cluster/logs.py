@@ -31,9 +31,9 @@ POLL_S: Final = 0.1
 """The pause between two calls of ``MergedLog.read_new``."""
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 _MAX_LINE_BYTES: Final = 1_048_576
-"""A longer line is read in parts."""
+"""The longest log line that is read in one piece."""
 _DELAY_MS: Final = 100
-"""Newer lines wait for the next read, since another node may still be writing an earlier one."""
+"""The minimum age of a line that is returned, since another node may still be writing an earlier one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,8 @@
 """One node of a cluster, in a process or in a thread.
 
-The node tells over a pipe when it listens and when it is ready; nothing is guessed from its log. Its other pipe comes
-from us, and tells it its peers (``server/control_pipe.py``). That pipe is also how a node learns that nobody wants it
-any more: when the last writing end closes, however that came, the node reads the end of the file and stops.
+The node reports over one pipe when it listens and when it is ready; its log is not parsed for that. A second pipe sends
+it commands, such as its peers' addresses (``server/control_pipe.py``). The node stops when the last writer of that pipe
+closes it, for whatever reason.
 
 ``processes.py`` gives each node a process of its own, ``threads.py`` runs all of them in this one.
 """
@@ -28,7 +28,7 @@ from p2pledger.primitives.text.parsers import parse_json
 __all__ = ["Node", "NodeFailed", "NodeStats", "last_error_in"]
 
 _GRACE_S = 10.0
-"""Time in which a node has to stop when it is asked to: it may be writing a snapshot."""
+"""The time that a node gets to stop cleanly. It may be writing a snapshot."""
 
 
 def last_error_in(log: Path) -> str:
@@ -82,12 +82,12 @@ class Node(ABC):
         self.height = 0
         self.state = "starting"
         self.votes: bool | None = None
-        """Whether it votes as long as it has a seat; known when it is ready."""
+        """Whether the node votes while it has a seat; None until it is ready."""
         self.failure = ""
-        """Why it failed."""
+        """The reason for the node's failure."""
         self.is_paused = False
         self.is_closed = False
-        """Whether it is running with its sockets and files closed."""
+        """Whether the node is running with its sockets and files closed."""
         self.identity: ProcessIdentity | None = None
         """The process in which the node runs."""
         self._control = -1
@@ -117,11 +117,11 @@ class Node(ABC):
     @property
     @abstractmethod
     def has_ended(self) -> bool:
-        """It was started, and is gone."""
+        """Whether the node was started and has ended."""
 
     @abstractmethod
     async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
-        """Starts it with its ends of the two pipes; they are closed here when this returns. Sets ``identity``."""
+        """Start the node with its ends of the two pipes, which are closed here on return. Sets ``identity``."""
 
     @abstractmethod
     async def wait_ended(self) -> None:
@@ -129,7 +129,7 @@ class Node(ABC):
 
     @abstractmethod
     def _ending(self) -> tuple[str, bool]:
-        """How it ended, for people, and whether a signal did it."""
+        """Return a description of how the node ended, and whether a signal ended it."""
 
     @abstractmethod
     async def _insist(self) -> None:
@@ -141,24 +141,24 @@ class Node(ABC):
 
     @abstractmethod
     def resume(self) -> None:
-        """Goes on, if it was paused."""
+        """Resume the node if it is paused."""
 
     @abstractmethod
     def strike(self) -> None:
         """Kill the node without waiting for its end. Waiting tasks are notified. Does nothing if it is not running."""
 
     async def kill(self) -> None:
-        """Ends it without asking, and waits until it is gone."""
+        """Kill the node, and wait until it has ended."""
         self.strike()
         await self.wait_ended()
         self.state = "killed"
         await self._close_pipes()
 
     async def spawn(self, *, skew_ms: float = 0.0, keeps_port: bool = False) -> None:
-        """Starts it; its configuration must be in ``directory``. It listens after ``wait_listening``.
+        """Start the node from the configuration in ``directory``. It is listening once ``wait_listening`` returns.
 
-        Its clock starts with this skew. One that is closed is opened again. It then takes the port that it had, if that
-        is free, and so does any with ``keeps_port``.
+        Its clock starts with the given skew. A closed node is reopened. It keeps its port if that is free, as does any
+        node with ``keeps_port``.
         """
         # Nodes of earlier releases cannot start closed. A clock that is to be ahead can be set after the start.
         waits = self.is_closed or keeps_port or skew_ms < 0
@@ -189,14 +189,17 @@ class Node(ABC):
         self._unread.clear()
 
     async def wait_listening(self) -> int:
-        """The port. NodeFailed if the process ends before it listens."""
+        """Wait until the node listens, and return its port. Raises NodeFailed if it ends first."""
         while not self.port:
             report = await self._next_report()
             self.port = int(report.get("port", 0))
         return self.port
 
     async def wait_ready(self) -> int:
-        """The height at which the node is connected and caught up. NodeFailed if it ends before."""
+        """Wait until the node is connected and has caught up, and return its height.
+
+        Raises NodeFailed if it ends first.
+        """
         while self.state != "running":
             report = await self._next_report()
             if report.get("ready"):
@@ -260,7 +263,7 @@ class Node(ABC):
         """Make the node close its sockets and files until the next ``spawn``, and return its final block. Raises
         NodeFailed if it ends.
 
-        For a node that runs and has told that it is ready.
+        The node must be running, and have reported that it is ready.
         """
         standing = Standing(**await self._ask("close", "closed"))
         self.is_closed = True
@@ -342,7 +345,7 @@ class Node(ABC):
             self._order({"skip_ms": [start_ms, end_ms]})
 
     async def stop(self, grace_s: float = _GRACE_S) -> None:
-        """Asks the node to stop by closing its pipe, and insists if it does not."""
+        """Ask the node to stop by closing its pipe, and force it after ``grace_s``."""
         self.resume()
         if self._control >= 0:
             os.close(self._control)

@@ -1,9 +1,8 @@
-"""The nodes of a cluster together.
+"""The set of nodes of a cluster.
 
-They start side by side on free ports and say which, each is told where the others are and which faults are in force,
-and all are waited for until they say that they are ready. A node that cannot be started is left out as long as the
-others are a quorum. One that fails, at the start or later, stays down and is shown as failed until somebody restarts
-it: a consortium must see its failures.
+The nodes start concurrently on free ports. Each is then sent its peers' addresses and the active faults, and the start
+waits until all are ready. A node that cannot start is skipped if the others are a quorum. A failed node stays down, and
+is shown as failed until it is restarted, so that failures are visible.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ _LOOK_EVERY_S: Final = 0.2
 _OBSERVER_PATIENCE_S: Final = 5.0
 """How long a start waits for nodes without a seat, once the validators are ready."""
 _NODES_PER_CORE: Final = 8
-"""Starting is bound by the processor, so more nodes than this get more time in proportion."""
+"""The number of nodes per core beyond which the start timeout grows in proportion, since starting is CPU-bound."""
 
 
 class Nodes:
@@ -78,7 +77,7 @@ class Nodes:
         self.adding = trio.Lock()
         """Held while a node is added, which takes too long for ``changing``."""
         self.adding_step = ""
-        """What the holder of ``adding`` is doing, for those who wait for it."""
+        """The current step of the task that holds ``adding``, shown to waiting callers."""
         self.added: Mapping[str, AddedNode] = {}
         self.faults = Faults()
         self.ahead_ms = 0
@@ -97,7 +96,7 @@ class Nodes:
             self._index = self.names[0] if self._index is True else self.named(self._index).name
 
     def gather_added(self) -> None:
-        """Take up the nodes that were added to the directory, with their keys, and drop those that were removed."""
+        """Load the nodes that were added to the directory, with their keys, and drop the removed ones."""
         added = added_nodes(self.directory)
         if added != self.added:
             stored = Consortium.load(self.directory)

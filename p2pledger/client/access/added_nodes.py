@@ -1,8 +1,8 @@
 """The nodes that ``cluster add`` has added to a cluster's directory.
 
-A folder in ``nodes/`` is that of an added node if it has ``added.json``. The folder is filled in ``spare/`` and then
-renamed, so a node is in the cluster wholly or not at all. A restore to a time before its addition moves it back there,
-where its key stays for later snapshots.
+An added node's folder in ``nodes/`` contains ``added.json``. The folder is filled in ``spare/`` and then renamed, so a
+node is in the cluster wholly or not at all. A restore to a time before its addition moves it back there, where its key
+stays for later snapshots.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _SCHEMA: Final = "p2pledger.cluster.added/1"
 class AddedNode:
     """A node that was added to a cluster.
 
-    ``key`` is its public node key. ``is_observer``: it is read-only, and not meant to get a seat.
+    ``key`` is its public node key. An observer is read-only, and not meant to become a validator.
     """
 
     key: bytes

@@ -84,7 +84,10 @@ async def connect(
 async def _stopping_signers(
     ledger: Ledger, given: Sequence[object], node_keys: Iterable[Keypair] = ()
 ) -> AsyncIterator[None]:
-    """Stop the programs of the external signers that came from key files. The ``given`` objects are the caller's."""
+    """Stop the external signers that were loaded from key files when the block ends.
+
+    The caller owns those in ``given``.
+    """
     try:
         yield
     finally:

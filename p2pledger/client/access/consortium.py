@@ -85,9 +85,9 @@ class Consortium:
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
     parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
-    """The accounts of further parties by name, where there is no ``resolver``."""
+    """Returns the accounts of parties outside the genesis, by name. It is used if there is no ``resolver``."""
     resolver: Callable[[str], Names] | None = field(default=None, repr=False, compare=False)
-    """Asks the ledger for the names that resolve a text. A founder's name needs none."""
+    """Fetches from the ledger the names needed to resolve a text. It is not called for a founder's name."""
     policy_keys: Callable[[bytes], Sequence[bytes]] = field(default=lambda account: (), repr=False, compare=False)
     """Asks the ledger for the public keys in an account's policy."""
 
@@ -183,7 +183,7 @@ class Consortium:
     def keypair(self, member: str) -> Keypair:
         """Return the key file with this name, or else a local key in the party's policy.
 
-        InvalidInput ``no_key``, or as ``account``.
+        Raises InvalidInput ``no_key``, or the errors of ``account``.
         """
         if (known := as_known(member, self.member_keys)) in self.member_keys:
             return self.member_keys[known]

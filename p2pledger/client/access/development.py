@@ -42,7 +42,7 @@ __all__ = [
 ]
 
 STAKED: Final = ("pos", "dpos")
-"""Engines under which stake decides who writes blocks."""
+"""The engines in which stake decides who produces blocks."""
 _BLOCK_INTERVAL_MS: Final = 5
 """A Simplex view seldom takes less time than this, so the load determines the block rate."""
 _BLOCK_MS: Final = 500
@@ -52,7 +52,7 @@ _BATCH_DELAY_MS: Final = 200
 _FINALITY_DEPTH: Final = 12
 _DIFFICULTY_WINDOW: Final = 30
 _INITIAL_DIFFICULTY: Final = 2**21
-"""Difficulty for keys from a seed, where the genesis must not depend on the machine: some 0.2 s of one core."""
+"""The difficulty of a seeded network, whose genesis must not depend on the machine: about 0.2 s of one core."""
 _MONEY: Final = 10**9
 _VALIDATOR_STAKE: Final = 1_000_000
 _POS_ROWS: Final = 4
@@ -62,7 +62,7 @@ _LEAST_FEE: Final = 1
 _BLOCK_REWARD: Final = 1_000
 _MEASURED_HASHES: Final = 1 << 19
 _MIN_TO_TRADE: Final = {"replay_window": 20, "max_operations": 3, "max_signatures": 2, "max_transaction_bytes": 640}
-"""Below these, the opening of the ledger or an ordinary trade is refused."""
+"""The minimum parameter values. Below them, the ledger's opening or an ordinary trade is refused."""
 _MAX_FINALITY_S: Final = 86_400
 _SETTLING_S: Final = 10.0
 
@@ -122,7 +122,10 @@ def finality_s(engine: str, parameters: Parameters) -> float:
 
 
 def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, int]) -> Parameters:
-    """Apply a user's overrides. Raise as ``Parameters.overridden``, and if the local network could settle no trade."""
+    """Apply a user's overrides.
+
+    Raises like ``Parameters.overridden``, and also if the network could then settle no trade.
+    """
     changed = parameters.overridden(overrides)
     minimums = {name: least for name, least in _MIN_TO_TRADE.items() if name in overrides}
     for name, least in (minimums | {"lane_bytes": changed.max_batch_bytes}).items():
@@ -141,7 +144,7 @@ def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, 
 
 
 def lasting(engine: str, parameters: Parameters, seconds: float) -> Parameters:
-    """Widen the replay window where trades that are signed before a run of ``seconds`` would expire within it."""
+    """Widen the replay window if needed, so that trades signed before a run of ``seconds`` do not expire during it."""
     min_block_ms = parameters.block_interval_ms if engine == "simplex" else block_ms(engine, parameters) / 2
     # Trades are signed for nine tenths of the window.
     heights = ceil((seconds + _SETTLING_S) * 1000 / min_block_ms / 0.9)

@@ -99,7 +99,7 @@ class ProcessIdentity:
 
 
 def _stat(pid: int) -> list[str] | None:
-    """Fields 3.. of /proc/PID/stat (proc(5)); the second may hold spaces and brackets, so they are cut after it."""
+    """Return the fields of /proc/PID/stat from the third on (proc(5)). The second may contain spaces and brackets."""
     try:
         text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -128,9 +128,9 @@ def usage_of(pid: int) -> Usage:
 class NodeState:
     """One node as it was last known. ``state``: starting, running, paused, stopped, killed or failed.
 
-    ``votes`` is None until the node has told whether it votes; ``failure`` says why it failed. ``role`` is
-    validator, or observer for a node without a seat. ``cluster.json`` has ``votes`` and ``role`` as if every node had
-    one, since seats change without the cluster (``cluster/seats.py``).
+    ``votes`` is None until the node has reported whether it votes; ``failure`` says why it failed. ``role`` is
+    validator, or observer for a node without a seat. ``cluster.json`` has ``votes`` and ``role`` as if every node had a
+    seat, since seats can change without the cluster's knowledge (``cluster/seats.py``).
     """
 
     name: str

@@ -3,7 +3,7 @@
 The founding file lists their cards and the parameters. Each founder signs it with its member key and its node key,
 which also proves that it holds them. The signatures cover the hash of the genesis and the file's *canonical text*:
 every parameter spelled out, founders by name. So comments, order and line ends do not matter. A signature file carries
-that text, and so a disagreement is named by founder and field.
+that text, so an error can name the founder and the field that differ.
 """
 
 from __future__ import annotations
@@ -62,7 +62,10 @@ class Founding:
 
     @classmethod
     def make(cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[Card]) -> Founding:
-        """Build it from ``head``, which needs name and time_ms. Raises BadConfiguration unless the genesis is valid."""
+        """Build a founding file.
+
+        ``head`` needs name and time_ms. Raises BadConfiguration unless the genesis is valid.
+        """
         require_known(head, _HEAD, "field")
         for name, kind in _HEAD.items():
             value = head.get(name, None if name in ("name", "time_ms") else kind())

@@ -172,7 +172,10 @@ class Institution:
         return NetworkFile.load(self.directory / NETWORK_JSON)
 
     def node_genesis(self) -> Genesis:
-        """Return the genesis that its node runs. BadConfiguration unless it is that of the network file."""
+        """Return the genesis that the institution's node runs.
+
+        Raises BadConfiguration unless it matches the network file's.
+        """
         genesis = self.network().genesis
         if load_node_genesis(self.folder).hash != genesis.hash:
             hint = "Write it again with: p2pledger node join NETWORK_FILE"
@@ -181,7 +184,9 @@ class Institution:
         return genesis
 
     def contacts(self) -> list[Contact]:
-        """The validators that it knows of, with addresses and regions; its own node too, if that is one."""
+        """Return the known validators with their addresses and regions, including the institution's own node if it is
+        one.
+        """
         known = Contacts.load(self.folder if self.card.has_node else self.directory)
         if known is None:
             return list(self.network().nodes)

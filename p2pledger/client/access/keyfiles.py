@@ -128,7 +128,7 @@ def key_path(folder: Path, name: str) -> Path:
 def load_keys(directory: Path) -> dict[str, Keypair]:
     """Return the keys in a directory's ``keys/``, by the names in the files.
 
-    Of several files with one name the last gets it, and the others are listed under their file names.
+    If several files contain the same name, the last one keeps it, and the others are listed under their file names.
     """
     keys: dict[str, Keypair] = {}
     paths: dict[str, Path] = {}

@@ -1,8 +1,8 @@
 """Selects the node that serves the commands of an institution.
 
-Its own node does, while that has caught up. Otherwise the validators do, one after the other, and its own node comes
-last. Where its own node takes no submissions, the client moves to a validator when it first submits. Later the
-client leaves any node that is not current (``rpc/failover.py``), and learns of new validators (``known_nodes.py``).
+The institution's own node is used if it has caught up. Otherwise the validators are tried in order, and its own node
+last. Where its own node takes no submissions, the client moves to a validator when it first submits. Later the client
+leaves any node that is not current (``rpc/failover.py``), and learns of new validators (``known_nodes.py``).
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ _PAGE: Final = 1_000
 
 
 class Remote:
-    """A cluster that another process runs, or the network of an institution. Only a cluster has a ``state``.
+    """Access to a cluster that another process runs, or to an institution's network. Only a cluster has a ``state``.
 
     Raises BadConfiguration if the directory is neither, and InvalidInput if the cluster is not running.
     """
@@ -71,7 +71,7 @@ class Remote:
         return self.with_local_names(self._ask(all_names))
 
     def names_for(self, text: str) -> Names:
-        """Return ``names``, able to resolve this text also if it is the prefix of an account."""
+        """Return ``names``, extended to resolve this text if it is the prefix of an account."""
         names = self.names
         if re.fullmatch("[0-9a-fA-F]{1,63}", text) and text.lower() not in names.prefixes:
             self.names = self._ask(lambda client: with_accounts(client, names, text))
@@ -121,13 +121,18 @@ class Remote:
         return next((name for name in names if account_named(name) == account), "")
 
     def payer(self, member: str) -> str:
-        """Return the fee payer: ``member``, or the institution if it lacks the key of that default member."""
+        """Return the fee payer: ``member``, or the institution itself if ``member`` is the default and its key is not
+        local.
+        """
         if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
             return self.institution.card.name
         return member
 
     def if_here(self, member: str) -> str:
-        """Return the name if its key is here and every node admits it, and else "" for the directory's own session."""
+        """Return the member's name if its key is local and every node admits it.
+
+        Otherwise return "", for the directory's own session.
+        """
         consortium = self.consortium
         if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
             return ""
@@ -148,9 +153,9 @@ class Remote:
     async def connect(self, member: str = "", node: str = "") -> AsyncIterator[Client]:
         """Open a session as a party at ``node``, or at the first node that answers.
 
-        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, or an older
-        node refuses it, it uses any member's. So does a party that the nodes do not admit, but only in an open network,
-        where everybody reads the same.
+        Without ``member`` it uses the node's own key, which reads everything. If that key is not here, or an older node
+        refuses it, it uses any member's. In an open network, where all readers see the same, a party that the nodes do
+        not admit also falls back to a member's key.
         """
         require_trio()
         async with AsyncExitStack() as stack:
@@ -240,7 +245,7 @@ class Remote:
         raise failure
 
     def _name_index(self, error: P2PLedgerError, asked: str) -> None:
-        """Add the nodes that keep an index to the error of a node that has none."""
+        """Add to a "no index" error the names of the nodes that do keep an index."""
         folders = {one.name: node_directory(self.directory, one.name) for one in self._nodes()}
         with suppress(P2PLedgerError):  # Another node's files may be unreadable.
             keepers = [name for name, folder in folders.items() if load_config(folder).index]
@@ -274,7 +279,7 @@ def _institution_in(directory: Path) -> Institution | None:
 
 
 def open_wallet(client: Client, account: bytes, keypairs: Sequence[Keypair]) -> Wallet:
-    """Return an account's confidential wallet. Programs that use none do not load its modules."""
+    """Return an account's confidential wallet. The wallet modules are imported only here, on first use."""
     from p2pledger.client.confidential import wallet
 
     return wallet.Wallet(client, account, keypairs)

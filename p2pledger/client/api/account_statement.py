@@ -74,13 +74,14 @@ _ADD_NAME: Final = """
 INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
-"""A transaction that changes several records is named after none."""
+"""The statement that names a transaction after its record. One that changes several records gets no name."""
 _UNNAMED: Final = """
 SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
 WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
 GROUP BY account, dealing
 """
-"""Unnamed encumbrances in the buckets that several features share, each with a height at which it held units."""
+"""The query for unnamed encumbrances in buckets that several features share, each with a height at which it held units.
+"""
 _LINES: Final = """
 SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id,
     business_cause, own_reference, cause_detail, cause_id, business_counterparty
@@ -236,7 +237,7 @@ def _day(text: str) -> int:
 
 
 async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
-    """Return one span for all registers whose days end with the same blocks. ``past`` is at the newest block."""
+    """Group the registers into spans by their opening and closing blocks. ``past`` is at the newest block."""
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
     for register in registers:
         opening = await past.moment(day_text(first - 1) if first else 0, register=register)
@@ -278,7 +279,7 @@ class _Lines:
         self.moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
 
     def add(self, account: bytes, block: BlockEntries) -> None:
-        """Add an entry. Only movements that the statement lists become events, which cost ten times as much."""
+        """Add a block's entries. Only the listed movements are converted to events, which cost ten times as much."""
         ids: Mapping[Value, bytes] = dict(block.ids)
         names, listed = [], []
         for entry in block.entries:

@@ -37,7 +37,7 @@ REPLACING: Final = frozenset(
 
 
 def note_on_omitted_terms(operation: str) -> str:
-    """Return the sentence by which help says what happens to terms that are left out; empty for most operations."""
+    """Return the help sentence about an operation's omitted terms; empty for most operations."""
     if operation in AMENDING:
         return "The defaults are those of new terms. An amendment keeps the terms that are not given."
     if operation in REPLACING:
@@ -83,7 +83,10 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
 
 
 async def _are_first_terms(client: Questions, operation: Operation) -> bool:
-    """Return whether a node of rules version 5 or earlier has no row of these terms. Their keys never change."""
+    """Return whether these terms are new, by reading their row from a node of rules version 5 or earlier.
+
+    The row keys never change.
+    """
     from p2pledger.engine.ledger.tables import Table
     from p2pledger.primitives.market.cap_table import SetShareClass
     from p2pledger.primitives.market.links import AgreeLink

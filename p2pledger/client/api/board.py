@@ -19,9 +19,9 @@ from p2pledger.primitives.responses.board import PostingLine, Postings
 class Posting:
     """An open indication, request, quote or counter_offer, with values as ``Ledger.market`` takes them.
 
-    ``side`` is that of ``by``. Everybody may answer a posting without ``addressees``. ``quantity`` is what is left, as
-    far as the reader may know, and ``price`` is that of one unit. Only quotes have a ``lot``, in whose multiples they
-    trade, and an ``origin``: the indication or request with which their negotiation began.
+    ``side`` is that of ``by``. Everybody may answer a posting without ``addressees``. ``quantity`` is the remaining
+    quantity, as far as the reader may know it, and ``price`` is that of one unit. Only quotes have a ``lot``, in whose
+    multiples they trade, and an ``origin``: the indication or request with which their negotiation began.
     """
 
     id: str

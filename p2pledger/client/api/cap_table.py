@@ -34,14 +34,17 @@ class Viewer(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """Certificates, the oldest first. ``unread`` are neighbours that are hidden, or beyond the limit of 500."""
+    """A chain of certificates, the oldest first.
+
+    ``unread`` has the linked ones that are hidden, or beyond the limit of 500.
+    """
 
     lines: tuple[CertificateLine, ...]
     unread: tuple[str, ...]
 
 
 async def cap_table_of(source: Viewer, company: bytes) -> Viewed[CapTable]:
-    """Return a cap table with all stakes that the reader may see, all of one state of the company."""
+    """Return a cap table with all stakes that the reader may see. All pages come from the same state of the company."""
     for _ in range(_ATTEMPTS):
         first = page = await source.view(CapTable, "cap_table", company, b"")
         stakes = [*page.statement.stakes]

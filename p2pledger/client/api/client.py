@@ -168,7 +168,7 @@ class Client(Deliveries):
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[p2pledger.primitives.responses.views.Settled]:
         """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
 
-        If some of them may have retired an index answers. Without one, raises RequestFailed ``retired``.
+        If some of them may have retired, an index answers. Without one, raises RequestFailed ``retired``.
         """
         from p2pledger.client.api.retired import settled_at
 

@@ -7,7 +7,7 @@ not current or has lost its seat (``failover.py``).
 
 The ledger forgets a transaction after its last valid height. The client then looks for it in the blocks.
 
-With an idempotency key, ``once="T-17"``, a program can repeat a call safely and gets the same outcome. With an outbox,
+With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. With an outbox,
 that also holds after a crash.
 
 Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
@@ -63,7 +63,10 @@ _UNRECORDED: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS: Final = 0
 _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
-"""The parameters' table, and the key before the fee's. Nodes of all versions serve rows, but not every view."""
+"""The query arguments that read the fee's row: its table, and the preceding key.
+
+Unlike views, rows are served by all releases.
+"""
 FEE_QUERY: Final = "rows", (_PARAMETERS, _BEFORE_FEE, 1)
 
 
@@ -94,19 +97,19 @@ class WentBack(P2PLedgerError):
 
 @dataclass(slots=True)
 class Intent:
-    """A transaction that is yet to be signed, unless ``once`` names one that was."""
+    """A transaction to be signed, unless one was already signed under ``once``."""
 
     operations: Sequence[Operation]
     payer: bytes
     keypairs: Sequence[Keypair]
     once: str = ""
     digest: bytes = b""
-    """``digest_of`` its operations, if it has ``once``."""
+    """The ``digest_of`` the operations, if ``once`` is set."""
     request: bytes = b""
-    """As in ``Kept``."""
+    """The digest of the call as written (``Kept.request``)."""
     outcome: Outcome | None = None
     fee_age_s: float = 0.0
-    """The maximum age of a cached fee that it may use, which saves a round trip."""
+    """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
 
 
 class Deliveries(Submissions):
@@ -118,7 +121,7 @@ class Deliveries(Submissions):
         self._claimed: dict[str, trio.Event] = {}
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
-        """The ids of transactions that were just signed, and that no node has accepted before the present attempt."""
+        """The ids of newly signed transactions that no node has accepted before the current attempt."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self._admissions = SendWindow()
         """Limits the transactions that the node has not yet accepted or refused."""
@@ -285,7 +288,7 @@ class Deliveries(Submissions):
             intents[at].outcome = found[kept.id]
 
     async def _sign(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
-        """Sign and keep the intents that have no transaction that may settle."""
+        """Sign and store each intent, unless it already has a transaction that may settle."""
         named: dict[str, Kept] = {}
         found: dict[int, Kept] = {}
         new: list[Kept] = []
@@ -435,9 +438,9 @@ class Deliveries(Submissions):
     async def _hand_in(
         self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool, is_urgent: bool
     ) -> int:
-        """Submit these and wait for their outcomes, or for some seconds. Return how many met a full block.
+        """Submit transactions, and wait some seconds for their outcomes. Return how many were deferred by a full block.
 
-        ``found`` gets the outcomes. A busy node takes urgent transactions, so they pass the window.
+        ``found`` receives the outcomes. Urgent transactions bypass the window, since even a busy node accepts them.
         """
         waiting, told_later = list(transactions), set[bytes]()
         moves_before, times_restored = self._moves, self.times_restored

@@ -4,8 +4,8 @@
         print(event.height, event)
 
 Each event arrives once and in order, whether a transaction, a scheduled task or a regulatory order caused it. Events
-come from a node's index (``--index``), so none is lost while the program, the node or the network is down. To resume,
-pass the ``cursor`` of the last event that was processed.
+come from a node's index (``--index``), so none is lost while the application, the node or the network is down. To
+resume, pass the ``cursor`` of the last event that was processed.
 
 Only a node that is current can say that nothing has happened. A stream leaves a node that is not. While no node with an
 index is current, it waits, sets ``Events.stale`` and logs a warning to the logger ``p2pledger``.
@@ -59,7 +59,7 @@ __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 _WAIT_MS: Final = 3_000
 """How long the index holds a query for future events."""
 _LOOK_MS: Final = 100
-"""The shorter wait for a stream with an end height, since no event announces the end."""
+"""The shorter wait for a stream with an end height, since no event announces that height."""
 _PAUSE_S: Final = 0.1
 """The pause before reconnecting to a lost node."""
 _RETURNS_S: Final = 30.0
@@ -194,7 +194,7 @@ class Stream(Generic[_EventT]):
         """The name and decimals of each asset."""
         self._read: list[_EventT] = []
         self.stale: Staleness | None = None
-        """Set while the stream has no current node, so that its silence means nothing."""
+        """Set while the stream has no current node. An absence of events then proves nothing."""
 
     def __aiter__(self) -> Self:
         return self
@@ -302,7 +302,7 @@ class Stream(Generic[_EventT]):
         await trio.sleep(_PAUSE_S)
 
     async def _know(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
-        """Fetch the names again if one of these is new."""
+        """Fetch the names again if any of these accounts or assets is unknown."""
         if not (all(map(self._assets.__contains__, assets)) and all(map(self._called.__contains__, accounts))):
             await self._learn(fresh=True)
             for unnamed in accounts:

@@ -104,8 +104,8 @@ class Index(Questions):
     async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
         """Return the outcomes of up to 4,096 transactions, in the order of their identifiers.
 
-        A line is None if no block up to the answer's ``height`` has the transaction. That is final above its
-        ``valid_until``.
+        A line is None if no block up to the answer's ``height`` has the transaction. That is definitive once ``height``
+        exceeds the transaction's ``valid_until``.
         """
         answer = await self.outcomes_so_far(ids)
         if None not in answer.lines:

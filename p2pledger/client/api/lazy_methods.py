@@ -30,7 +30,7 @@ def forwarded(holder: str, name: str) -> property:
 
 
 class _LazyMethod:
-    """Replaces itself at its first use. Until then it stands for the method, also to ``inspect`` and ``mock``."""
+    """A placeholder that imports the real method on first use. It also stands in for it in ``inspect`` and ``mock``."""
 
     def __init__(self, base: type[Any], source: str, name: str, wrap: Callable[[Any], Any]) -> None:
         self._base, self._source, self._name, self._wrap = base, source, name, wrap

@@ -165,7 +165,11 @@ class LedgerBase:
 
     @checked
     async def lodge_tickets(self, who: str, asset: str, *, timeout_s: float = 60.0) -> None:
-        """Let others pay a party confidentially in the assets of this one's keeper. Its own payments do that too."""
+        """Lodge a party's tickets with an asset's keeper, so that others can pay it confidentially in that keeper's
+        assets.
+
+        The party's own confidential payments lodge tickets too.
+        """
         await (await self._wallet(who)).lodge(asset_id(asset), timeout_s=timeout_s)
 
     @checked
@@ -221,7 +225,10 @@ class LedgerBase:
         known_keys: dict[bytes, list[Keypair]] | None = None,
         guesses: list[Asked] | None = None,
     ) -> Intent:
-        """Resolve the names of a call, and find its payer and its keys. ``guesses`` gets the reads that it expects."""
+        """Resolve a call's names, and find its payer and keys.
+
+        ``guesses`` receives the reads that it expects to make.
+        """
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
         if self.client.has_signed(once, request):
@@ -323,7 +330,10 @@ class LedgerBase:
         return await with_present_terms(self.client, operation, plain)
 
     def _note(self, note: str) -> None:
-        """Log that a plain integer counted smallest units. Unlike ``warnings``, a log stops no released program."""
+        """Log that a plain integer was read as smallest units.
+
+        Unlike ``warnings``, logging cannot break an existing application.
+        """
         if IN_SMALLEST_UNITS in note:
             logging.getLogger("p2pledger").warning("%s", note)
 

@@ -1,6 +1,6 @@
 """Offers every ledger operation as a method, with a signature and docstring for ``help`` and completion.
 
-Type checkers read the signatures from ``generated/operations.py``, which no program loads.
+Type checkers read the signatures from ``generated/operations.py``, which is never imported at run time.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ IMPLIED: Final = {
     "set_book_phase": ("", "by"),
     "set_calendar": ("zone", "utc_offset"),
 }
-"""Operation -> a field that must be given, if any, and the required fields that a ``Ledger`` then fills in."""
+"""By operation: a field that the caller must give, if any, and the required fields that a ``Ledger`` then fills in."""
 
 
 class Market(Operations[_T]):

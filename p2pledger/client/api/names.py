@@ -17,7 +17,7 @@ from p2pledger.primitives.names import node_names
 _VALIDATORS: Final = 7
 _GOVERNANCE: Final = 53
 _READERS: Final = b"\x01"
-"""Two state tables, and the first byte of a reader's key. Nodes of all versions serve rows, but not every view."""
+"""The first byte of a reader's row key. Rows are read directly because, unlike views, all releases serve them."""
 _PAGE: Final = 64
 _ASSETS_PAGE: Final = 1_000
 
@@ -48,7 +48,10 @@ async def named_nodes(client: Client) -> dict[bytes, str]:
 
 
 async def imitated_accounts(client: Client, names: Iterable[str]) -> frozenset[bytes]:
-    """Return the accounts whose hexadecimal digits are among these names. One that may not be read counts too."""
+    """Return the accounts whose hexadecimal identifiers appear among these names.
+
+    An unreadable account counts as existing.
+    """
     found = set()
     for account in {bytes.fromhex(name) for name in names if re.fullmatch(" *[0-9a-fA-F]{64} *", name)}:
         try:

@@ -10,7 +10,7 @@ The file is a sequence of entries, each its length in 4 bytes (big-endian) and t
     [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
     [3, height, valid_until]           the network was put back to this height: see ``go_back``
 
-where *request* is a digest of the call as its program wrote it. Earlier releases stored another digest, and read none.
+where *request* is a digest of the call as the caller wrote it. Earlier releases stored another digest, and read none.
 An entry that a crash has truncated was never sent.
 """
 
@@ -58,9 +58,15 @@ class Kept:
     objects: tuple[str, ...] = ()
     """The identifiers that its operations create."""
     is_urgent: bool = False
-    """Whether a node lets it overtake queued trades, which it does only for a submission without others."""
+    """Whether a node lets the transaction overtake queued trades.
+
+    It must then be submitted without other transactions.
+    """
     request: bytes = b""
-    """A digest of the call as written. It recognises a repeat whose names or durations mean something else by now."""
+    """A digest of the call as written.
+
+    It recognises a repeated call even if its names or durations now resolve differently.
+    """
 
     @classmethod
     def of(cls, signed: bytes, name: str = "") -> Kept:
@@ -96,7 +102,7 @@ class _Write:
 class Outbox:
     """The signed transactions of a client, in memory and optionally in a file.
 
-    Raises InvalidInput ``outbox_in_use`` if another program holds the file, or BadConfiguration if it is invalid.
+    Raises InvalidInput ``outbox_in_use`` if another process holds the file, or BadConfiguration if it is invalid.
     """
 
     def __init__(self, path: Path | None = None) -> None:
@@ -108,10 +114,13 @@ class Outbox:
         self._writing = trio.Lock()
         self._next_write: _Write | None = None
         self._unwritten: list[bytes] = []
-        """Outcomes whose write failed. They precede the next one: a refused transaction must not be sent again
-        after a restart, beside the one that replaced it."""
+        """The outcomes whose write failed.
+
+        They are written before the next entry, so that a restart does not resend a refused transaction in addition to
+        its replacement.
+        """
         self._keeping = 0
-        """Calls of ``keep`` whose transactions may be in the file, but are not in ``_kept`` yet."""
+        """The number of running ``keep`` calls, whose transactions may be in the file but are not in ``_kept`` yet."""
         self._file = -1 if path is None else self._opened(path)
 
     def _opened(self, path: Path) -> int:

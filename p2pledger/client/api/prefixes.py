@@ -11,7 +11,7 @@ from p2pledger.primitives.errors import InvalidInput
 _PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
 _WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
 _MAX_NAMED: Final = 5
-"""Candidates that an error names."""
+"""The maximum number of candidates that an error lists."""
 
 
 def is_prefix(text: object) -> bool:

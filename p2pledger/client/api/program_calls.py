@@ -209,7 +209,7 @@ async def read(client: Questions, prepared: Prepared) -> Any:
 
 
 async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
-    """As ``read``, with the state that was read."""
+    """Like ``read``, but also return the height and root of the state that was read."""
     operation, entry = prepared.operation, prepared.entry
     if not isinstance(operation, CallProgram) or entry is None or not entry.is_view:
         hint = "Call it, or trace it to see what it would do"
@@ -320,7 +320,10 @@ async def _failure(client: Questions, prepared: Prepared, output: bytes, stated:
 
 
 async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
-    """Return the run that is expected. Its events and output count only if the receipt confirms them."""
+    """Simulate a call, and return the expected run.
+
+    Its events and output are used only if the receipt confirms them.
+    """
     with suppress(RequestFailed):
         return next(iter((await simulated(client, prepared)).run), None)
     return None

@@ -104,7 +104,7 @@ class Program:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A past deployment, call or wake-up. ``call`` describes it, and ``failure`` is empty if it stands.
+    """A past deployment, call or wake-up. ``call`` describes it, and ``failure`` is empty if it succeeded.
 
     The ledger's own wake-ups have no transaction and no caller.
     """
@@ -141,7 +141,7 @@ class TracedLine:
 
 @dataclass(frozen=True, slots=True)
 class Simulation:
-    """What a call would do now. ``code`` and ``rule`` are those of its receipt.
+    """The result that a call would have now. ``code`` and ``rule`` are those of its receipt.
 
     ``lines`` and ``steps`` are its trace; ``is_cut`` says that the run has more steps.
     """

@@ -120,7 +120,7 @@ class ProgramCalls(LedgerBase):
 
     @checked
     async def program(self, program: str | bytes, *, who: str = "") -> Program:
-        """Return a program with its functions, its source and its state, as the caller ``who`` sees that."""
+        """Return a program with its functions, its source, and its state as seen by the caller ``who``."""
         opened, caller = await self._opened(program, who), await self._caller(who)
         return await self._answered(lambda: program_calls.described(self.client, opened, caller))
 
@@ -139,7 +139,7 @@ class ProgramCalls(LedgerBase):
 
     @checked
     async def program_events(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[ProgramEvent]:
-        """Return the events of these runs, the oldest first."""
+        """Return the events of the runs that ``program_runs`` lists, the oldest first."""
         return [event for run in await self.program_runs(program, who=who, since=since) for event in run.events]
 
     @checked

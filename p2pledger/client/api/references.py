@@ -33,7 +33,7 @@ _MOST_PAGES: Final = 10
 _MAX_NAMESAKES: Final = 1_000
 """The maximum number of instructions with the same reference that are considered."""
 _DELIBERATE_DIGITS: Final = 8
-"""A reference of this many digits does not begin an identifier by chance."""
+"""The number of digits from which a text that matches an identifier's prefix is taken to be meant as that prefix."""
 _MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
@@ -215,7 +215,9 @@ async def _with_terms(client: Questions, names: Names, operation: str, fields: d
 
 
 async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of a first refusal or a tag-along with the sale's share, in which the quantity is read."""
+    """Add the sale's share to the fields of a first refusal or a tag-along, so that the quantity is
+    read in its units.
+    """
     from p2pledger.primitives.names import asset_text
 
     if operation not in ("exercise_first_refusal", "tag_along") or fields.get("asset") or not fields.get("sale"):
@@ -337,8 +339,8 @@ async def _preferred(
 ) -> list[InstructionLine]:
     """Narrow down the matches of a text that is a reference, and perhaps also the prefix of other instructions.
 
-    Anybody can choose a reference that copies a prefix. So a long prefix never yields to a reference, and a reference
-    never to a prefix: both then remain, and the caller refuses them.
+    Anybody can choose a reference that copies a prefix. So neither a long prefix nor a reference takes precedence over
+    the other. Both matches remain, and the caller refuses the text as ambiguous.
     """
     if len(text) >= _DELIBERATE_DIGITS and any(line.reference != text for line in lines):
         return lines
@@ -371,7 +373,7 @@ async def _instructions_beginning(client: Questions, digits: str) -> list[Instru
 
 
 async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
-    """Return the identifier of a retired instruction, unless it names a later one by now."""
+    """Return a retired instruction's identifier, unless a later instruction has reused it."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.text.dates import day_text
 

@@ -45,7 +45,7 @@ _NEED_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
 
 
 class _NotLookedUp(Exception):
-    """The text in ``args`` has to be looked up first."""
+    """Raised when the text in ``args`` must be looked up before it can be resolved."""
 
 
 class _NeedsDirectory(Exception):
@@ -127,7 +127,7 @@ class Resolver:
     async def run(
         self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
     ) -> _T:
-        """Run ``work`` with the names that it needs, perhaps more than once. ``texts`` are looked up in advance.
+        """Run ``work`` with the names that it needs. It may be run more than once. ``texts`` are looked up in advance.
 
         With ``to_sign`` it waits for a current node rather than take a party's name from a stale one.
         """

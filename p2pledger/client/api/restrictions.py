@@ -48,10 +48,12 @@ class ShareRestrictions:
 
 @dataclass(frozen=True, slots=True)
 class Sale:
-    """A sale of restricted shares, or a drag-along, which has no ``seller`` and counts ``consenting`` shares.
+    """A sale of restricted shares, or a drag-along. A drag-along has no ``seller``, and counts the ``consenting``
+    shares.
 
-    ``status`` is offered, company_decides, investors_decide, holders_consent, allotting or delivering; at the end
-    completed, failed, cancelled, rejected, expired or agreed. ``action`` carries out an agreed drag-along.
+    While it is open, ``status`` is offered, company_decides, investors_decide, holders_consent, allotting or
+    delivering. It ends as completed, failed, cancelled, rejected, expired or agreed. ``action`` is the corporate action
+    that carries out an agreed drag-along.
     """
 
     id: str

@@ -43,16 +43,19 @@ _T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
 """Most transactions in one submission."""
 _SOON_S: Final = 1.0
-"""Pending outcomes usually arrive within this time. Only then are blocks searched for evicted outcomes."""
+"""How long to wait for pending outcomes before searching the blocks for ones that were evicted from memory."""
 _SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """The maximum bytes of transactions in one submission. The rest of the message is for framing."""
 _WAKE_TOGETHER: Final = 64
 _MAX_TURN: Final = 3
-"""Waiting calls resume in up to four groups. Otherwise busy tasks move in step, and idle while a block is made."""
+"""Staggers waiting calls into up to four groups.
+
+Otherwise busy tasks would all submit together, and all idle during a block.
+"""
 _BACKLOG: Final = 4_096
 """The maximum number of unread messages that a stream buffers."""
 _QUEUED_BYTES: Final = 4 * 1_048_576
-"""Bytes queued above which submissions wait: a node that takes them slowly must not cost the session."""
+"""The queue size above which submissions wait, so that a slow node does not overflow the session."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -148,7 +148,10 @@ if TYPE_CHECKING:
 
     @dataclass(frozen=True, slots=True)
     class _AcceptedOrder(OrderOutcome):
-        """An outcome whose order is normally present. ``| Any`` allows a test for None without requiring one."""
+        """An outcome whose order is normally present.
+
+        The type ``| Any`` lets callers test for None without requiring it.
+        """
 
         order: TradingOrder | Any = None
 
@@ -219,7 +222,7 @@ def _given(price: object, **others: object) -> dict[str, Any]:
 
 
 async def order_after(client: Questions, identifier: bytes, timeout_s: float = 20.0) -> TradingOrderLine | None:
-    """Read an order after its transaction. No failure here may hide that the transaction is final."""
+    """Read an order after its transaction. Return None on any failure, so that the final outcome is still reported."""
     with trio.move_on_after(timeout_s), suppress(P2PLedgerError):
         return (await client.trading_order(identifier)).statement
     return None
@@ -289,7 +292,7 @@ class TradingCalls(LedgerBase):
         timeout_s: float = 60.0,
         **fields: Unpack[OrderFields],
     ) -> OrderOutcome:
-        """Enter a bid at the limit ``price``, or a ``market`` order that it caps. The outcome has the ``order``.
+        """Enter a bid at the limit ``price``, or a ``market`` order capped at ``price``. The outcome has the ``order``.
 
         ``time_in_force`` is day, gtc, ioc or fok. ``fields`` are the others of ``enter_trading_order``, such as
         ``reference`` and ``expires_ms``.

@@ -155,7 +155,10 @@ async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> A
 async def _with_rules(
     client: Questions, found: Mapping[bytes, Outcome], refused: Sequence[tuple[int, bytes]]
 ) -> dict[bytes, Outcome]:
-    """Add the rule names to refused outcomes. Blocks lack them, so this works only while the state has them."""
+    """Add the refusing rules' names to outcomes.
+
+    Only the state stores them, so this fails silently once the receipts expire.
+    """
     named: dict[bytes, Outcome] = {}
     for start in range(0, len(refused), _MAX_LOOKUPS):
         part = refused[start : start + _MAX_LOOKUPS]

@@ -59,7 +59,8 @@ async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> N
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
-    """Return a sentence if the operations support rules that no quorum can run. ``warn`` is told of a minority.
+    """Return a warning if the operations support rules that no quorum can run. ``warn`` is called if only a minority
+    cannot.
 
     Every supporting vote counts, since the deciding one may come from a release without this check.
     """

@@ -57,7 +57,7 @@ OpenWallet: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
 
 
 async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_s: float) -> Outcome:
-    """Settle each side of a deal whose keys are here. Raises InvalidInput ``no_key`` if that is neither."""
+    """Settle the sides of a deal whose keys are local. Raises InvalidInput ``no_key`` if neither side's are."""
     outcomes: list[Outcome] = []
     errors: list[P2PLedgerError] = []
 

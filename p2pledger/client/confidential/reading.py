@@ -65,16 +65,16 @@ def local_seeds(policy: Policy, keypairs: Iterable[Keypair], network_id: bytes) 
 
 
 def is_node_of(client: Client, account: bytes) -> bool:
-    """Return whether the genesis names the client's node after this member."""
+    """Return whether the client's node is this member's validator, according to the genesis."""
     seats = client.genesis.validators
     return any(seat.key == client.node.node_key and account_named(seat.name) == account for seat in seats)
 
 
 class Policies:
-    """The accounts' signing policies, read once. ``trusted`` are the members whose nodes may learn which are used.
+    """The accounts' signing policies, read once.
 
-    A closed network does not hand out all accounts, so there the node must be one of theirs, unless the
-    account's activity is no secret.
+    A closed network does not list all accounts, so there a lookup reveals the account to the node. The node must then
+    belong to one of the ``trusted`` members, unless the account's activity is not secret.
     """
 
     def __init__(self, client: Client, *trusted: bytes, is_secret: bool = True) -> None:

@@ -61,7 +61,7 @@ from p2pledger.primitives.text.amounts import amount_text
 _T = TypeVar("_T")
 _PAUSE_S: Final = 0.25
 _OVERTAKEN: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
-"""Refusals that another payment, a new pool key or the clock caused. A new attempt can succeed."""
+"""The refusals caused by another payment, a new pool key or the clock. A new attempt can succeed."""
 _PASSING: Final = _OVERTAKEN | {"busy", "attempt_pending", "ticket_used", "counterparty_left", "repeat"}
 
 
@@ -96,7 +96,10 @@ def _marker(seed: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> b
 
 
 def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> bytes:
-    """Return the ticket hash by which the ledger shows that a transfer has settled; without a receiver, an entry."""
+    """Return the ticket hash that shows on the ledger that a transfer has settled.
+
+    Without a receiver, it is for entering the pool.
+    """
     terms: tuple[Value, ...] = ("transfer", receiver, amount) if receiver else ("enter", amount)
     return new_ticket(seed, payer, _marker(seed, asset, once, terms)).digest
 

@@ -119,7 +119,8 @@ def compile_file(path: str | os.PathLike[str], *, is_deployed: bool = False) -> 
 def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Compiled:
     """Compile a source. Raises InvalidInput ``missing_extra``, or ``compile_error`` with the line.
 
-    Release 0.3.0 accepted some wrong declarations of units. With ``is_deployed`` they have the effect that they had.
+    Release 0.3.0 accepted some wrong declarations of units. With ``is_deployed`` they are still accepted, with the same
+    effect.
     """
     try:
         installed = metadata.version("vyper")

@@ -1,1 +1,1 @@
-"""Replicas of a program's own state machine over a channel. ``p2pledger/replication.py`` has the public names."""
+"""Replicas of an application's own state machine over a channel. ``p2pledger/replication.py`` has the public names."""

@@ -43,7 +43,10 @@ _T = TypeVar("_T")
 PATIENCE_S: Final = 4.0
 """The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
 MAX_LAG_S: Final = MAX_AGE_MS / 1_000 + 1
-"""A current node that is behind the feed for longer has gone back, as after the restore of a cluster."""
+"""How long a current node may lag behind the feed.
+
+After that it is taken to have rolled back, as after a cluster's restore.
+"""
 _MAX_DOUBLINGS: Final = 5
 _PAUSE_S: Final = 0.02
 _ATTEMPTS: Final = 10
@@ -60,7 +63,7 @@ _WENT_BACK: Final = ("wrong_validators", "node_behind", "finality_violated")
 async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
     """Return the result of a check. If it contradicts the light client's state, verify again from the genesis.
 
-    That state only saves time. It is the running hash that shows whether entries of a replica were undone.
+    That state is only a cache. The running hash detects whether a replica's entries were undone.
     """
     try:
         return await check(light)
@@ -84,7 +87,10 @@ class Page:
 
 @dataclass(slots=True)
 class _Download:
-    """Unverified records on their way to the certified ``row`` of a ``height``. The next page begins at ``place``."""
+    """An unfinished download of unverified records, up to the certified ``row`` at ``height``.
+
+    The next page begins at ``place``.
+    """
 
     height: int
     row: ChannelRow
@@ -126,7 +132,7 @@ class Feed:
         self._behind_since = inf
         """When the feed first found a current node behind it, in this round over the nodes."""
         self.trouble = ""
-        """Why the last node was left."""
+        """The reason why the feed left its last node."""
 
     async def read(self) -> Page:
         """Return the next entries, or none after about two seconds. It waits for a node without a time limit."""

@@ -1,4 +1,4 @@
-"""A replica's side of the ledger: its names, its keys and its feed. All of this runs in the ledger's Trio run."""
+"""A replica's connection to the ledger: its names, keys and feed. All of it runs in the ledger's Trio thread."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.reasons import Reason
 
 _FEE_AGE_S: Final = 0.25
-"""If a vote raises the fee within this time, the entry is refused with ``fee_too_low``."""
+"""How long a cached fee is used. If a vote raises the fee meanwhile, the entry is refused with ``fee_too_low``."""
 
 
 @dataclass(frozen=True, slots=True)

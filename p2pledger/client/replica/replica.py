@@ -121,7 +121,8 @@ class Replica(Generic[MachineT]):
         self._height = 0
         """The state reflects all entries up to this height."""
         self._is_confirmed = False
-        """The ledger has confirmed the cursor, so a state from ``start_from`` may replace the saved one."""
+        """Whether the ledger has confirmed the cursor, so that a state from ``start_from`` may replace the saved one.
+        """
         self._advanced = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
         """The waiting calls, by the header of their entry."""

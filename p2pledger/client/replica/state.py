@@ -25,7 +25,7 @@ COMMAND: Final = b"\xf1"
 BARRIER: Final = b"\xf3"
 DIGEST: Final = b"\xf4"
 KEYS_OF_AUTHOR: Final = 10_000
-"""The idempotency keys that are remembered. Each author has its own, so nobody can displace another's."""
+"""The number of idempotency keys remembered per author, so that no author can evict another's."""
 _MAX_CHECKPOINTS: Final = 64
 _MAX_DISAGREEMENTS: Final = 256
 _FORMAT: Final = 1

@@ -37,7 +37,7 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 
 _T = TypeVar("_T")
 _CUT_LISTS: Final = ("actions", "breaks", "contracts", "income")
-"""The released views that end after ``_CUT_LINES`` lines."""
+"""The released views that are truncated after ``_CUT_LINES`` lines."""
 _CUT_LINES: Final = 1_000
 
 
