@@ -387,7 +387,10 @@ class Repairer:
             finalisation = answer.finalisation
         if (blocks[0].header.parent, blocks[0].height) != (store.final_id(first - 1), first):
             raise PeerFault(f"its block {first} does not follow the newest one here", code="broken_chain")
-        epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // self._genesis.parameters.epoch_blocks)
+        epoch_blocks = self._genesis.parameters.epoch_blocks
+        if any(block.height > (block.header.epoch + 1) * epoch_blocks for block in blocks):
+            raise PeerFault("it offers a closing block, which is no part of the chain", code="closing_block")
+        epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // epoch_blocks)
         self.validators(epoch).check([block.header.encode() for block in blocks], finalisation)
         store.commit([_certificate_record(finalisation)])
         for block in blocks:
