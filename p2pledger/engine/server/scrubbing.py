@@ -30,7 +30,13 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.repair import Repairer
 from p2pledger.engine.server.repair_sources import Sources
 from p2pledger.engine.storage.damage_reports import take_report
-from p2pledger.engine.storage.damaged_rows import INDEXED_TABLES, is_structural, want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.damaged_rows import (
+    INDEXED_TABLES,
+    is_structural,
+    lack_of_room,
+    want_rebuild,
+    wanted_rebuild,
+)
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
@@ -363,7 +369,8 @@ class Scrubber:
             elif kind == "turn":
                 reader.turn(item)
             elif why := wanted_rebuild(self._store.directory):
-                damage = Damage(kind, 0, f"{CHAIN_FILE} is damaged ({why}): restart the node, which rebuilds the file")
+                remedy = f"{CHAIN_FILE} is damaged ({why}): restart the node, which rebuilds the file"
+                damage = Damage(kind, 0, lack_of_room(self._store.directory) or remedy)
         except P2PLedgerError as error:
             why = ": ".join(filter(None, (error.what, error.why)))
             if isinstance(item, bytes):

@@ -6,12 +6,13 @@ replaced: ``want_rebuild`` then leaves a mark, and the next start copies the rea
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.storage.database import Connection
+from p2pledger.engine.storage.database import Connection, translated
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.tables import (
@@ -64,6 +65,16 @@ def wanted_rebuild(directory: Path) -> str:
         return (directory / REBUILD_FILE).read_bytes()[:_MAX_WHY_BYTES].decode(errors="replace") or "it is marked so"
     except FileNotFoundError:
         return ""
+
+
+def lack_of_room(directory: Path) -> str:
+    """Return a sentence if the disk has no room for a rebuilt ``chain.db`` beside the old one, and for it to grow."""
+    with translated(CHAIN_FILE):
+        missing_bytes = (directory / CHAIN_FILE).stat().st_size * 9 // 8 - shutil.disk_usage(directory).free
+    if missing_bytes <= 0:
+        return ""
+    missing_mib = missing_bytes // 2**20 + 1
+    return f"{CHAIN_FILE} is damaged, and the disk has no room to rebuild it: free {missing_mib:,} MiB more and restart"
 
 
 def replace_row(chain: Connection, record: Record) -> None:

@@ -70,16 +70,16 @@ def open_salvaging(
                 directory, network_id=network_id, node_key=node_key, name=name, fresh=fresh, repairs=True
             )
         except DamagedStore as error:
-            file = VOTES_FILE if error.where.startswith(VOTES_FILE) else CHAIN_FILE
+            file = VOTES_FILE if is_in_votes(error) else CHAIN_FILE
             if file in salvaged:
                 raise
             salvaged.add(file)
+            if file == VOTES_FILE:
+                fresh = False
+                notes.append(give_up_votes(directory, name, error))
+                continue
             found = ": ".join(filter(None, (error.what, error.why)))
             with _held(directory, name):
-                if file == VOTES_FILE:
-                    fresh, kept = False, _give_up_votes(directory)
-                    notes.append(f"{found}. The vote log is kept in {kept.name}")
-                    continue
                 want_rebuild(directory, found)
                 if (directory / _WAL).exists() and not (directory / _KEPT_WAL).exists():
                     write_durably(directory / _KEPT_WAL, (directory / _WAL).read_bytes())
@@ -105,12 +105,18 @@ def _held(directory: Path, name: str) -> Iterator[None]:
         lock.release()
 
 
-def _give_up_votes(directory: Path) -> Path:
-    """Set the vote log aside. ``votes.db`` moves first, because the key cannot vote without it."""
-    kept = set_aside(directory, [VOTES_FILE, f"{VOTES_FILE}-wal", f"{VOTES_FILE}-shm"])
-    with suppress(FileNotFoundError):  # The log stays too, since chain.db may lack its blocks.
-        shutil.copyfile(directory / LOG_FILE, kept / LOG_FILE)
-    return kept
+def is_in_votes(error: BaseException) -> bool:
+    """Return whether an error is about damage to ``votes.db`` or the record log."""
+    return isinstance(error, DamagedStore) and error.where.startswith(VOTES_FILE)
+
+
+def give_up_votes(directory: Path, name: str, error: DamagedStore) -> str:
+    """Set a damaged vote log aside, and return a sentence. ``votes.db`` moves first: the key cannot vote without it."""
+    with _held(directory, name):
+        kept = set_aside(directory, [VOTES_FILE, f"{VOTES_FILE}-wal", f"{VOTES_FILE}-shm"])
+        with suppress(FileNotFoundError):  # The log stays too, since chain.db may lack its blocks.
+            shutil.copyfile(directory / LOG_FILE, kept / LOG_FILE)
+    return f"{': '.join(filter(None, (error.what, error.why)))}. The vote log is kept in {kept.name}"
 
 
 def _exchange(directory: Path) -> Path:

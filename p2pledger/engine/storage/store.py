@@ -221,7 +221,9 @@ class Store:
                 drop_stray_log(directory, kind)
             has_votes, has_chain = is_present(directory, VOTES_LOG), is_present(directory, CHAIN)
             if has_chain and repairs and (why := damaged_rows.wanted_rebuild(directory)):
-                raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", why)
+                if not (lack := damaged_rows.lack_of_room(directory)):
+                    raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", why)
+                notes.append(lack)  # The node has run with this damage.
             if not has_chain:
                 with translated(CHAIN_FILE):
                     remove_durably(directory / damaged_rows.REBUILD_FILE)

@@ -70,7 +70,9 @@ def inspect_wal(path: Path) -> WalTail:
     with file:
         header = file.read(_HEADER.size)
         if len(header) < _HEADER.size or not any(header):
-            # The header is synced before the first frame, so nothing was committed to such a log.
+            # The header is synced before the first frame, so only damage leaves frames without one.
+            if any(any(part) for part in iter(lambda: file.read(2**16), b"")):
+                return WalTail(0, 0, 0, header_is_damaged=True)
             return WalTail(0, 1 if header else 0, 0)
         magic, _version, page_bytes, _number, salt_1, salt_2, first, second = _HEADER.unpack(header)
         order = ">" if magic & 1 else "<"

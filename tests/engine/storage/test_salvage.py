@@ -1,8 +1,12 @@
-"""A rebuilt ``chain.db`` is consistent. The simulator found these cases."""
+"""A store with damaged files opens consistent, and keeps what it sets aside."""
 
+import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
 
 from p2pledger.engine.storage.damaged_rows import want_rebuild
 from p2pledger.engine.storage.database import Connection
@@ -20,11 +24,15 @@ def filled(directory: Path) -> Chain:
     return chain
 
 
+def salvaged(directory: Path) -> Store:
+    return open_salvaging(directory, network_id=NETWORK, node_key=NODE, name="node-1", fresh=False, has_peers=True)
+
+
 def rebuilt_after(directory: Path, sql: str, *values: object) -> Store:
     with closing(sqlite3.connect(directory / "chain.db", isolation_level=None)) as file:
         file.execute(sql, values)
     want_rebuild(directory, "a page is damaged")
-    store = open_salvaging(directory, network_id=NETWORK, node_key=NODE, name="node-1", fresh=False, has_peers=True)
+    store = salvaged(directory)
     assert store.is_rebuilt
     return store
 
@@ -50,6 +58,33 @@ def test_a_damaged_schema_is_not_searched_row_by_row(tmp_path, monkeypatch):
     path, statements, rows = tmp_path / "chain.db", [], Connection.rows
     path.write_bytes(path.read_bytes().replace(b"CREATE TABLE finals", b"CREATE TABLD finals"))
     monkeypatch.setattr(Connection, "rows", lambda self, *given: statements.append(given) or rows(self, *given))
-    with open_salvaging(tmp_path, network_id=NETWORK, node_key=NODE, name="node-1", fresh=False, has_peers=True) as new:
+    with salvaged(tmp_path) as new:
         assert (new.is_rebuilt, new.may_vote) == (True, True)
     assert len(statements) < 100
+
+
+@pytest.mark.parametrize(("file", "may_vote"), [("votes.db-wal", False), ("chain.db-wal", True)])
+def test_a_write_ahead_log_whose_first_sector_is_zeroed_is_not_taken_for_empty(tmp_path, file, may_vote):
+    chain = filled(tmp_path / "live")
+    with open_store(tmp_path / "live") as store:
+        for _ in range(3):
+            store.commit(chain.group())
+        crashed = shutil.copytree(tmp_path / "live", tmp_path / "crashed")
+    damaged = bytes(512) + (crashed / file).read_bytes()[512:]
+    (crashed / file).write_bytes(damaged)
+    with salvaged(crashed) as store:
+        assert store.may_vote == may_vote
+    assert (crashed / "damaged-1" / file).read_bytes() == damaged
+
+
+def test_a_rebuild_without_room_waits_and_the_old_file_stays_in_use(tmp_path, monkeypatch):
+    filled(tmp_path)
+    want_rebuild(tmp_path, "a page is damaged")
+    with monkeypatch.context() as patch:
+        free_bytes = (tmp_path / "chain.db").stat().st_size // 2
+        patch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free_bytes))
+        with salvaged(tmp_path) as store:
+            assert (store.is_rebuilt, store.final_height, store.may_vote) == (False, 10, True)
+            assert "free 1 MiB more" in store.notes[0]
+    with salvaged(tmp_path) as store:
+        assert store.is_rebuilt
