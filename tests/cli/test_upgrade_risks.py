@@ -51,8 +51,11 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         raw = "tx", "raw", "cast-vote", "--by", "CSDC", "--proposal", 1, "--ranking", 1
         draft = tmp_path / "vote.draft"
         assert run(*raw, "--draft", draft).code == 0
+        post = "draft", "post", draft, "--by", "CCDC", "--json"
+        assert run(*post).values["code"] == "risk_not_accepted"
+        posted = run(*post, "--accept-risk").values["id"]
         assert run("draft", "sign", draft, "CSDC").code == 0
-        for words in (raw, ("draft", "send", draft)):
+        for words in (raw, ("draft", "send", draft), ("draft", "sign", posted, "CSDC")):
             assert run(*words, "--json").values["code"] == "risk_not_accepted"
 
         ledger = cluster.ledger()
@@ -62,6 +65,8 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
             lambda: market.cast_vote(by="CSDC", proposal=1, ranking=[1]),
             lambda: market.propose(by="CSDC", title="again", options=options),
             lambda: ledger.submit(Draft.load(draft)),
+            lambda: ledger.sign_posted(posted, by="CSDC"),
+            lambda: market.sign_draft(draft=posted, by="CSDC"),
         ):
             with pytest.raises(InvalidInput, match="would halt") as risk:
                 call()
@@ -69,6 +74,7 @@ def test_a_minority_of_old_validators_is_a_warning_and_a_missing_quorum_a_risk(
         with accept_risk():
             market.cast_vote(by="CSDC", proposal=1, ranking=[1]).check()
         assert run("draft", "send", draft, "--accept-risk", "--json").values["reason"] == "voted_twice"
+        assert "voted_twice" in run("draft", "sign", posted, "CSDC", "--accept-risk", "--json").data
 
 
 def test_a_program_bound_to_an_older_node_still_votes_for_the_rules_of_its_release(tmp_path, monkeypatch, caplog):

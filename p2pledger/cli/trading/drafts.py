@@ -58,6 +58,7 @@ def sign(
     common: Common,
     timeout: TimeoutOption = 60.0,
     to_file: DraftOption = None,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Sign a draft, in its file or on the ledger. On the ledger the last signature executes it.
 
@@ -73,7 +74,7 @@ def sign(
 
     if identifier := posted_drafts.identifier_in(file):
         posted_drafts.sign_posted(
-            identifier, who or (), key, common.directory, common.node, timeout, common.as_json, to_file
+            identifier, who or (), key, common.directory, common.node, timeout, common.as_json, to_file, accept_risk
         )
         return
     if to_file:

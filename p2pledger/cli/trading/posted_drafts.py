@@ -13,6 +13,7 @@ from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.draft_output import operations_plain, print_term_sheets, tell_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
+from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
@@ -20,8 +21,10 @@ from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import identifier_named
 
 if TYPE_CHECKING:
+    from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.posted import PostedDraft, PostedDrafts
+    from p2pledger.primitives.chain.transactions import Operation
 
 __all__ = ["KeyOption", "decline", "identifier_in", "listed", "post", "show_posted", "sign_posted"]
 
@@ -42,6 +45,7 @@ def post(
     key: KeyOption = None,
     *,
     sending: PlainSending,
+    accept_risk: AcceptRiskOption = False,
 ) -> None:
     """Post a draft on the ledger for others to sign. If it needs your signature and others', this also signs it.
 
@@ -59,7 +63,7 @@ def post(
         now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
         return await drafts.post(draft, account_named_by(drafts.names, by), deadline, now_ms, sign=not unsigned)
 
-    _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout), sending.as_json)
+    _tell(_session(run, sending.directory, sending.node, by, key, sending.timeout, accept_risk), sending.as_json)
 
 
 @list_command
@@ -142,6 +146,7 @@ def sign_posted(
     timeout_s: float,
     as_json: bool,
     path: Path | None,
+    accept_risk: bool = False,
 ) -> None:
     """Signs for each account in turn. With ``path`` the signature is left as a file for an account's key holders."""
     from p2pledger.primitives.errors import InvalidInput
@@ -162,7 +167,7 @@ def sign_posted(
         return await drafts.signature_draft(named, account_named_by(drafts.names, who[0]))
 
     if path is None:
-        signed, waits = _session(run, directory, node, who[0], key, timeout_s)
+        signed, waits = _session(run, directory, node, who[0], key, timeout_s, accept_risk)
         _tell(signed, as_json, waits)
         return
     draft = _session(leave, directory, node, who[0])
@@ -177,20 +182,27 @@ def _session(
     who: str = "",
     key: Sequence[Path] | None = None,
     timeout_s: float = 60.0,
+    accept_risk: bool = False,
 ) -> _T:
     import trio
 
     from p2pledger.client.access.keyfiles import KeyFile
     from p2pledger.client.access.remote import Remote
     from p2pledger.client.api.posted import PostedDrafts
+    from p2pledger.client.api.upgrade_risks import upgrade_risks
 
     remote = Remote(directory)
     here = remote.consortium.member_keys
     keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
 
+    async def confirm_risks(client: Client, operations: Sequence[Operation]) -> None:
+        confirm(await upgrade_risks(client, operations, warn), is_accepted=accept_risk)
+
     async def run() -> _T:
         async with remote.connect("" if key else remote.if_here(who), node) as client:
-            return await work(PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s))
+            drafts = PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s)
+            drafts.confirm = confirm_risks
+            return await work(drafts)
 
     return trio.run(run)
 

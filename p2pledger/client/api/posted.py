@@ -20,6 +20,7 @@ from p2pledger.client.api.paging import all_pages
 from p2pledger.client.api.program_files import with_terms
 from p2pledger.client.api.references import identifier_named
 from p2pledger.client.api.signing import keys_for
+from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checked
 from p2pledger.engine.rpc.failover import answered
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
@@ -108,6 +109,8 @@ class PostedDrafts:
     def __init__(self, client: Client, keypairs: Iterable[Keypair], names: Names, timeout_s: float = 60.0) -> None:
         self.client, self.names = client, names
         self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
+        self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
+        """Raises if operations must not be sent."""
 
     async def get(self, identifier: bytes, *, has_sent: bool = False) -> PostedDraft:
         async def ask() -> PostedDraft:
@@ -193,6 +196,7 @@ class PostedDrafts:
         return await self.get(identifier, has_sent=True)
 
     async def _send(self, operations: Sequence[Operation], by: bytes) -> Outcome:
+        await self._answered(partial(self.confirm, self.client, operations))
         keypairs = await self._answered(partial(keys_for, self.client, [by], self._keypairs, self.names))
         return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _PATIENCE_S: Final = 5.0
 _MAX_NAMED: Final = 10
-_MAY_UPGRADE: Final = frozenset({"Propose", "CastVote", "ActivateRules"})
+_MAY_UPGRADE: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
 """By name, so that other operations do not load their modules."""
 _log: Final = logging.getLogger("p2pledger")
 _is_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
@@ -102,7 +102,7 @@ async def _supported_version(client: Client, operations: Sequence[Operation]) ->
         return [change.version for change in made if isinstance(change, changes.ActivateRules)]
 
     found = [0]
-    for operation in operations:
+    for operation in (*operations, *await _posted_operations(client, operations)):
         if isinstance(operation, ActivateRules):
             found.append(operation.version)
         elif isinstance(operation, Propose):
@@ -114,6 +114,22 @@ async def _supported_version(client: Client, operations: Sequence[Operation]) ->
                 preferred = [at for at in takewhile(bool, operation.ranking) if at <= len(told.options)]
                 found += versions(told.options[at - 1] for at in preferred if told.proposal.status.is_pending)
     return max(found)
+
+
+async def _posted_operations(client: Client, operations: Sequence[Operation]) -> list[Operation]:
+    """Return the contents of the drafts that the operations post or sign."""
+    from p2pledger.primitives.chain.transactions import decode_operation
+    from p2pledger.primitives.market.drafts import PostDraft, SignDraft
+
+    found: list[Operation] = []
+    for operation in operations:
+        with suppress(PeerFault, RequestFailed, ValueError):  # The ledger refuses a malformed or unknown draft.
+            if isinstance(operation, PostDraft):
+                found += map(decode_operation, operation.operations)
+            elif isinstance(operation, SignDraft):
+                line = (await client.posted_draft(operation.draft)).statement
+                found += (decode_operation(bytes.fromhex(each)) for each in line.operations)
+    return found
 
 
 async def _newest_validators(client: Client) -> Validators:
