@@ -78,7 +78,7 @@ from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild, w
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.engine.storage.salvage import open_salvaging
+from p2pledger.engine.storage.salvage import give_up_votes, is_in_votes, open_salvaging
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.activation import ActivateRules
@@ -416,8 +416,11 @@ async def opened_node(
     async with AsyncExitStack() as stack:
         try:
             node = await stack.enter_async_context(opening())
-        except DamagedStore as error:
-            if not is_structural(error) or not wanted_rebuild(config.directory):
+        except DamagedStore as error:  # Opening a large file does not check its pages.
+            if is_in_votes(error):
+                note = give_up_votes(config.directory, config.name, error)
+                journal.write("warning", "store_note", (("sentence", note),))
+            elif not is_structural(error) or not wanted_rebuild(config.directory):
                 raise
             node = await stack.enter_async_context(opening())
         yield node
@@ -501,7 +504,7 @@ async def _opened_node(
                 peer, schedule = await trio.to_thread.run_sync(replayed)
                 break
             except NodeStopped as error:
-                if error.code not in _REPAIRABLE or is_structural(error):
+                if error.code not in _REPAIRABLE or is_structural(error) or is_in_votes(error):
                     raise
                 cause = NodeStopped(error.what, where=error.where, why=error.why, hint=error.hint, code=error.code)
             port = await repair_at_start(config, genesis, keypair, store, journal, cause, has_peers=has_peers)

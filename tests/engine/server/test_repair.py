@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -20,6 +21,7 @@ from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.server import scrubbing, serve
 from p2pledger.engine.server.anchor import final_block
 from p2pledger.engine.server.pruning import prune_directory
+from p2pledger.engine.server.repair import NoGoodCopy, Repairer
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.storage.copies import checked_height
@@ -30,13 +32,15 @@ from p2pledger.engine.storage.tables import turn_name
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.stores import audit_store
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.votes import VoteKind
+from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 from tests.engine.server.grown import (
+    EPOCH_BLOCKS,
     FOUNDER,
     GENESIS,
     NEWCOMER,
+    VALIDATOR,
     address_of,
     caught_up,
     client_of,
@@ -48,7 +52,7 @@ from tests.engine.server.grown import (
     until,
 )
 from tests.engine.server.liar import flipped, lying
-from tests.engine.server.small_node import BANK, make_directory
+from tests.engine.server.small_node import BANK, make_directory, node_key
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -400,6 +404,18 @@ async def test_a_node_with_damaged_votes_observes_for_good(tmp_path: Path) -> No
     assert run(config, "SELECT count(*) > 100 FROM votes", file="damaged-1/votes.db") == [(1,)]
 
 
+async def test_damaged_votes_that_only_a_write_meets_do_not_prevent_the_start(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("p2pledger.engine.storage.store._CHECKED_PAGES", 0)  # As in a large file.
+    config = grown(tmp_path)
+    [(page,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = 'meta'", file="votes.db")
+    with (config.directory / "votes.db").open("r+b") as file:
+        file.seek((page - 1) * PAGE_BYTES + 1)
+        file.write(b"\xff\xff")  # The offset of the page's first free block.
+    async with started(config) as server:
+        assert not server.may_vote
+    assert "kept in damaged-1" in events(config, "store_note")[0]["sentence"]
+
+
 async def test_a_rebuild_that_was_interrupted_is_finished(tmp_path: Path) -> None:
     config = grown(tmp_path)
     (config.directory / "rebuilt").mkdir()
@@ -495,3 +511,36 @@ async def test_a_damaged_log_after_a_crash_does_not_prevent_the_start(
         assert server.may_vote == may_vote
     assert (crashed.directory / "damaged-1" / file).read_bytes() == damaged
     assert findings(crashed) == ()
+
+
+def test_a_peers_closing_block_is_never_stored_as_final(tmp_path: Path) -> None:
+    """A closing block has a true finalisation, but the next epoch builds on its parent."""
+    config, key = grown(tmp_path), node_key(VALIDATOR)
+    blocks = blocks_of(config)
+    last = blocks[(len(blocks) // EPOCH_BLOCKS - 1) * EPOCH_BLOCKS - 1]
+    header = replace(last.header, view=last.header.view + 1, height=last.height + 1, parent=last.id)
+    closing = Block(replace(header, batches_root=GENESIS.block.header.batches_root), ())
+    voted = header.epoch, header.view, VoteKind.FINALISE, closing.id
+    proof = Certificate(*voted, ((0, key.sign(vote_message(GENESIS.network_id, *voted))),)).encode()
+    batches = dict(run(config, "SELECT digest, data FROM batches"))
+    run(config, "DELETE FROM finals WHERE height >= ?", last.height)
+    rot_block(config, blocks[last.height - 20])
+    rot_snapshots(config)
+    answers = {
+        ("storage",): (1, last.height, ((last.height, 1),)),
+        ("block", last.height): (last.encode(), b"", b""),
+        ("block", closing.height): (closing.encode(), proof, b""),
+        **{("batch", digest): (data,) for digest, data in batches.items()},
+    }
+    lies = []
+
+    def ask(name: str, *query: Any) -> Any:
+        if query not in answers:
+            raise P2PLedgerError("it does not answer")
+        return answers[query]
+
+    peers = SimpleNamespace(names=lambda: ["liar"], ask=ask, lied=lambda name, fault: lies.append(fault.code))
+    with store_of(config) as store:
+        with pytest.raises(NoGoodCopy):
+            Repairer(GENESIS, store, peers).prepare_start()
+        assert (store.final_height, lies) == (last.height - 1, ["closing_block"])
