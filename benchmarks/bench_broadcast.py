@@ -6,7 +6,7 @@
 It uses the simulator of ``bench sim predict`` with free processors, so only the links and the protocol limit the rate,
 and a seed always gives the same figures. A row is a kind and the trades offered a second:
 
-    whole        wire version 2, as in release 8f7fdf91
+    whole        wire version 2, as in release 0.3.0
     pieces       wire version 3
     withholding  the most validators that consensus tolerates vote, but forward no pieces
     corrupting   they forward damaged pieces, and call again a second after they are disconnected

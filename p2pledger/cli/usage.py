@@ -22,7 +22,7 @@ _UsageError: Final[type[Exception]] = typer.BadParameter.__mro__[1]
 
 
 class Heading(StrEnum):
-    """The sections of the help of earlier releases, kept for programs that import them."""
+    """The sections of the help of earlier releases, kept for scripts that import them."""
 
     START = "Start here"
     TRADE = "Trade and settle"

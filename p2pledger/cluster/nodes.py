@@ -149,10 +149,10 @@ class Nodes:
         return (*self.faults.sentences(), *paused)
 
     async def start(self, names: Sequence[str], *, within_s: float = 0.0) -> None:
-        """Starts these nodes side by side, tells everybody where everybody is, and waits until these are ready.
+        """Start these nodes concurrently, send all nodes the addresses, and wait until the started ones are ready.
 
-        A node that fails is left out, as long as the others can be a quorum; ``ps`` shows it. Else, or if none is left
-        of those that were to be started, the error says why. ``within_s`` replaces the usual time limit.
+        A node that fails is skipped while the others can be a quorum, and ``ps`` shows it. It raises if they cannot, or
+        if none of these nodes starts. ``within_s`` replaces the usual time limit.
         """
         nodes = [self._by_name[name] for name in names]
         failures: dict[str, P2PLedgerError] = {}
@@ -221,7 +221,7 @@ class Nodes:
             await trio.sleep(_LOOK_EVERY_S)
 
     async def _spawn(self, node: Node) -> None:
-        """BadConfiguration if the node's key or its configuration is not what it should be, or it has a safety stop."""
+        """Start one node. Raises BadConfiguration if its key or configuration is invalid, or it has a safety stop."""
         require_no_stop(node.directory)
         if node.is_closed:
             await node.spawn(skew_ms=self.ahead_ms)
@@ -302,7 +302,10 @@ class Nodes:
                 node.tell_peers({key.hex(): places[key] for key in places if key in others})
 
     def _neighbours(self) -> dict[bytes, set[bytes]]:
-        """An added node gets founders as its neighbours: until it has caught up, it admits nobody else."""
+        """Return each node's neighbours.
+
+        An added node gets founders, since it admits no other node until it has caught up.
+        """
         founders = list(self.consortium.node_keys_by_genesis.values())
         rings = neighbours_of(founders, self._degree, self.consortium.genesis.network_id)
         known = {key: set(others) for key, others in rings.items()}

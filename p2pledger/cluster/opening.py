@@ -34,9 +34,9 @@ __all__ = [
 ]
 
 _ISIN_CHARACTERS: Final = 12
-"""Length of an ISIN, by which a security is told from money."""
+"""The length of an ISIN, which distinguishes a security's name from a money's."""
 _OPERATION_BYTES: Final = 200
-"""Bytes that no Define or Issue exceeds, so that a transaction stays below its limit."""
+"""An upper bound on the size of a Define or Issue operation, used to keep a transaction within its limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,10 @@ async def carry_out(client: Client, transactions: Sequence[bytes], failure: str,
 
 
 def sample_assets() -> tuple[AssetPlan, ...]:
-    """Money, a bond that both depositories keep, and a share: enough to try every kind of trade."""
+    """Return the sample assets: money, a bond that both depositories keep, and a share.
+
+    They allow every kind of trade.
+    """
     return (
         AssetPlan("CNY@ICBC", AssetKind.MONEY, 2, "Renminbi"),
         AssetPlan("CND100000017@CCDC", AssetKind.SECURITY, 0, "Government bond"),
@@ -70,7 +73,7 @@ def sample_assets() -> tuple[AssetPlan, ...]:
 
 
 def sample_holdings(consortium: Consortium) -> dict[tuple[str, str], int]:
-    """(asset, member) -> units: every broker gets a million of everything; of money, a billion fen."""
+    """Return the sample units by (asset, member). Each broker gets a million of each security, and a billion fen."""
     brokers = [member.name for member in consortium.genesis.members if "broker" in member.roles]
     return {
         (plan.asset, broker): 10**9 if plan.kind is AssetKind.MONEY else 10**6
@@ -108,8 +111,10 @@ def define_transactions(
 def issue_transactions(
     consortium: Consortium, holdings: Mapping[tuple[str, str], int], *, valid_until: int, fee: int | None = None
 ) -> list[bytes]:
-    """Signed transactions that issue these units: (asset, member) -> units. Of an instrument that several registers
-    keep, all its assets must be among them."""
+    """Return signed transactions that issue these units, given by (asset, member).
+
+    If several registers keep an instrument, ``holdings`` must include all its assets.
+    """
     issuers = issuers_of(consortium, {asset for asset, _ in holdings})
     return _signed(
         consortium,
@@ -127,8 +132,8 @@ def link_transactions(
 ) -> list[bytes]:
     """Signed transactions by which depositories link their registers, both ways.
 
-    ``kept``: instrument -> codes of the registers that keep it; ``limits``: instrument -> units that may stand in the
-    other register.
+    ``kept`` maps each instrument to the codes of its registers, and ``limits`` to the units that may cross to the other
+    register.
     """
     by_keepers: dict[tuple[str, str], list[Operation]] = {}
     for instrument, registers in kept.items():
@@ -149,8 +154,10 @@ def link_transactions(
 
 
 def issuers_of(consortium: Consortium, assets: Iterable[str]) -> dict[str, str]:
-    """Return each asset's issuer: the keeper of its register. A security in several registers needs a single issuer to
-    cross between them, which is the keeper of the register with the first code.
+    """Return each asset's issuer, which is the keeper of its register.
+
+    A security in several registers needs a single issuer in order to cross between them. That is the keeper of the
+    register whose code sorts first.
     """
     listed = sorted(assets)
     first: dict[str, str] = {}
@@ -196,9 +203,9 @@ def _transactions(
     valid_until: int,
     fee: int | None = None,
 ) -> Iterator[bytes]:
-    """As few transactions as hold these operations, signed by those members; the first pays.
+    """Pack operations into as few transactions as possible, signed by these members. The first signer pays.
 
-    ``fee``: that of one operation, if it is not the one of the genesis.
+    ``fee`` is the fee per operation, if it differs from the genesis.
     """
     parameters = consortium.genesis.parameters
     most = min(parameters.max_operations, parameters.max_transaction_bytes // _OPERATION_BYTES)

@@ -1,7 +1,7 @@
 """One node as a process of its own.
 
-Each has a session, and with it a process group, of its own, so that Ctrl-C at the terminal reaches only the process
-that runs the cluster, which then stops its nodes in order. No orphan survives: when we are gone, the pipes end.
+Each node has its own session and process group, so that Ctrl-C at the terminal reaches only the process that runs the
+cluster, which then stops its nodes in order. If that process dies, the pipes close and the nodes stop.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class NodeProcess(Node):
 
     @property
     def has_ended(self) -> bool:
-        """There was a process, and it is gone."""
+        """Whether the process was started and has ended."""
         return self._process is not None and not self.is_running
 
     async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
@@ -62,19 +62,19 @@ class NodeProcess(Node):
                 return
 
     def pause(self) -> None:
-        """SIGSTOP: the process stands still, and its sockets stay open. NodeFailed if it does not run."""
+        """Suspend the process with SIGSTOP. Its sockets stay open. Raises NodeFailed if it is not running."""
         if self._process is None or not self.is_running:
             raise NodeFailed(f"node {self.name} is not running", where=str(self.log))
         self._process.send_signal(signal.SIGSTOP)
         self.is_paused = True
 
     def resume(self) -> None:
-        """SIGCONT, if it was paused."""
+        """Resume a paused process with SIGCONT."""
         if self._process is not None and self.is_running and self.is_paused:
             self._process.send_signal(signal.SIGCONT)
         self.is_paused = False
 
     def strike(self) -> None:
-        """SIGKILL."""
+        """Send SIGKILL to the process, if it is running."""
         if self._process is not None and self._process.poll() is None:
             self._process.send_signal(signal.SIGKILL)

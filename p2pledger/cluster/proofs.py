@@ -23,7 +23,7 @@ __all__ = ["fetch_holding_proof"]
 _ATTEMPTS: Final = 100
 """The most requests while waiting for a node to reach the height to be proved."""
 _PAUSE_S: Final = 0.05
-"""The pause between two such requests."""
+"""The pause between two requests for the proof."""
 
 
 async def fetch_holding_proof(
@@ -35,13 +35,13 @@ async def fetch_holding_proof(
     *,
     least_height: int = 0,
 ) -> bytes:
-    """The file's bytes, about the newest certified state, not below ``least_height``.
+    """Return the file that proves a holding in the newest certified state, at ``least_height`` or above.
 
-    A state is certified by the block after it, some milliseconds later: for so long this asks again.
+    A state is certified by the next block, some milliseconds later, so this retries until then.
 
-    ``turns``: how the validators changed since the genesis, as a finality certificate of the same epoch or a later one
-    has them; without them the node is asked. InvalidInput ``wrong_engine`` or ``no_turns``, and PeerFault
-    ``unknown_holding`` where account or asset do not exist; RequestFailed ``not_ready`` before the first block.
+    ``turns`` are the validator-set proofs since the genesis, from a finality certificate of the same or a later epoch.
+    Without them the node is asked. Raises InvalidInput ``wrong_engine`` or ``no_turns``, PeerFault ``unknown_holding``
+    if the account or asset does not exist, and RequestFailed ``not_ready`` before the first block.
     """
     if genesis.engine != "simplex":
         raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")

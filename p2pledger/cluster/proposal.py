@@ -1,4 +1,4 @@
-"""A proposal for other validators, as a file that goes from one to the next until a quorum has signed it.
+"""A proposal for a new validator set, as a file that is passed between validators until a quorum has signed it.
 
 {"schema": "p2pledger.validators.proposal/1", "network": hex, "epoch": number,
  "seats": [[key hex, weight, name], ...], "approvals": [[key hex, signature hex], ...]}
@@ -49,7 +49,7 @@ class Proposal:
         return replace(self, approvals=approved_by(keypair, message, self.approvals))
 
     def operation(self) -> SetValidators:
-        """InvalidInput if nobody has approved."""
+        """Return the operation that sets the validators. Raises InvalidInput if the proposal has no approvals."""
         if not self.approvals:
             raise InvalidInput(
                 "nobody has approved this proposal", hint="p2pledger network validators approve", code="usage"
@@ -57,7 +57,7 @@ class Proposal:
         return SetValidators(self.epoch, self.seats, self.approvals)
 
     def save(self, path: Path, *, fresh: bool = False) -> None:
-        """Writes the file; InvalidInput if it is there already and must be ``fresh``."""
+        """Write the file. With ``fresh``, raise InvalidInput if it exists."""
         values = {
             "schema": _SCHEMA,
             "network": self.network_id.hex(),
@@ -69,7 +69,7 @@ class Proposal:
 
     @staticmethod
     def load(path: Path) -> Proposal:
-        """BadConfiguration for a file that is no proposal."""
+        """Read a proposal. Raises BadConfiguration if the file is not one."""
 
         def make(values: Any) -> Proposal:
             seats = tuple(

@@ -34,10 +34,11 @@ _Position = tuple[int, int]
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a stopped node has finalised and voted to finalise, signed with its node key.
+    """A stopped node's signed report of the blocks that it has finalised or voted to finalise.
 
-    ``position`` is the highest of both, and ``voted`` the block there. ``blocks`` begin with the node's *base*, its
-    newest block that has a finalisation of its own. ``batches`` travel only to the proposer, since they hold trades.
+    ``position`` is the highest epoch and view among them, and ``voted`` the block at that position. ``blocks`` begin
+    with the node's *base*, its newest block that has a finalisation of its own. ``batches`` travel only to the
+    proposer, since they hold trades.
     """
 
     genesis_hash: bytes
@@ -125,8 +126,10 @@ def report_of(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, r
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """``path`` leads from the base to the last block. ``risks`` say why a final block may be lost; none can be if there
-    are none."""
+    """The chosen blocks, from the base to the last one, and the ``risks`` that a final block is lost.
+
+    Without risks, none can be.
+    """
 
     path: tuple[Block, ...]
     risks: tuple[str, ...]
@@ -144,9 +147,11 @@ def path_between(base: bytes, tip: bytes, blocks: Mapping[bytes, Block]) -> list
 
 
 def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapping[int, Validators]) -> Choice:
-    """Choose the highest block that a reporter finalised or voted to finalise, and that is here with its batches.
+    """Choose the highest block that a reporter finalised or voted to finalise, among those available with their
+    batches.
 
-    ``sets`` has the validators of the epochs from that of ``base`` on. Raises PeerFault unless ``base`` is final.
+    ``sets`` has the validators of each epoch, starting with the epoch of ``base``. Raises PeerFault unless ``base`` is
+    final.
     """
     blocks = {block.id: block for report in reports for block in report.blocks}
     held = {digest for report in reports for digest in report.digests}
@@ -180,7 +185,7 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
 
 
 def _too_few(epoch: int, validators: Validators | None, reports: Sequence[Report], reach: _Position) -> list[str]:
-    """Return why the reporters are not blocking in an epoch, or nothing."""
+    """Return a risk if an epoch's reporters have too little weight to block a quorum; otherwise an empty list."""
     if validators is None:
         return [f"the proposer's node does not know the validators of epoch {epoch}"]
     counted = {report.key for report in reports if report.knows_votes and report.position <= reach}

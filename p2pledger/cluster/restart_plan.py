@@ -42,7 +42,10 @@ _MAX_MEMBERS: Final = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The grounds of a restart. ``sets`` are the old validators by epoch; ``contacts`` locate the new ones."""
+    """The evidence on which a restart is based.
+
+    ``sets`` has the old validators by epoch, and ``contacts`` the new ones' addresses.
+    """
 
     base: Block
     reports: tuple[Report, ...]
@@ -87,7 +90,7 @@ class Plan:
 
     @property
     def new_hash(self) -> bytes:
-        """The genesis hash of all who accept it."""
+        """The genesis hash after this restart is accepted."""
         return self.restart.genesis_hash
 
     def encode(self) -> bytes:
@@ -95,7 +98,7 @@ class Plan:
 
     @classmethod
     def decode(cls, data: bytes) -> Plan:
-        """Raises PeerFault or BadConfiguration."""
+        """Decode a restart file. Raises PeerFault or BadConfiguration if it is invalid."""
         fields = Fields(decode(data, limit_bytes=MAX_PLAN_BYTES, what="restart"), what="restart", count=4, version=1)
         genesis_hash, restart = fields.binary("genesis", 32), Restart.of(fields.value())
         record = Record.of(decode(fields.binary("record"), limit_bytes=MAX_PLAN_BYTES, what="record"))

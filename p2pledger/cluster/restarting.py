@@ -39,7 +39,7 @@ from p2pledger.primitives.keys import Keypair, verify
 _MAX_REPORT_BYTES: Final = 2**30
 _SIGNATURE_SCHEMA: Final = "p2pledger.restart.signature/1"
 _SIGNED_FILE: Final = "restart_signed"
-"""In an institution's directory: the old and the new genesis hash of the restart that it signed last."""
+"""The file in an institution's directory with the old and new genesis hashes of the last restart that it signed."""
 
 
 def restartable_genesis(directory: Path) -> Genesis:
@@ -108,7 +108,7 @@ def encode_report(report: Report) -> bytes:
 
 
 def load_report(path: Path, genesis: Genesis) -> Report:
-    """Raises BadConfiguration unless the file is a signed report with valid batches."""
+    """Read a report file. Raises BadConfiguration unless it is signed and its batches are valid."""
     try:
         with path.open("rb") as file:
             if path.stat().st_size > _MAX_REPORT_BYTES:
@@ -129,7 +129,7 @@ def load_report(path: Path, genesis: Genesis) -> Report:
 
 
 def load_plan(path: Path) -> Plan:
-    """Raises BadConfiguration."""
+    """Read a restart file. Raises BadConfiguration if it is invalid."""
     data = read_small(path, "restart file")
     try:
         return Plan.decode(data)
@@ -221,7 +221,10 @@ def _require_hash(plan: Plan, known_hash: bytes | None) -> None:
 
 
 def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *, is_second: bool) -> None:
-    """Write the signatures of a checked plan. Two signed rivals could split the network, so ``is_second`` confirms."""
+    """Sign a checked plan, and write the signatures.
+
+    Signing a second plan could split the network, so it requires ``is_second``.
+    """
     known = {key for policy in plan.record.members.values() for key, _ in policy.keys}
     for keypair in keypairs:
         if keypair.public_key not in known:
@@ -257,7 +260,7 @@ def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
 def _accepting(
     plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None, on_trust: bool
 ) -> Genesis | None:
-    """Return the genesis that accepts a plan, or None if the one here does already."""
+    """Return the genesis with the plan accepted; None if the local genesis already has it."""
     genesis = restartable_genesis(directory)
     if plan.new_hash in genesis.hashes:
         _require_hash(plan, known_hash)
@@ -274,7 +277,7 @@ def _accepting(
 
 
 def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None, *, on_trust: bool = False) -> None:
-    """Accept a restart in the bare genesis file of a program or a light client."""
+    """Accept a restart in the bare genesis file of an application or a light client."""
     if (genesis := _accepting(plan, path, known_hash, None, on_trust)) is not None:
         write_durably(path, genesis.encode())
 

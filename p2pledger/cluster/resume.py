@@ -85,8 +85,8 @@ def refuse_conflict(
 def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
     """How far the newest block of these stores is ahead of the machine's time, if that is more than ``at_least_ms``.
 
-    It is where the clocks were set ahead, by a scenario or by command. Nobody may have the stores open; one that cannot
-    be read says nothing here, and its node says why when it starts.
+    That happens if a scenario or a command has advanced the clocks. The stores must be closed. An unreadable one is
+    ignored here, and its node reports the error when it starts.
     """
     newest_ms = 0
     # A block that was only notarised at the stop counts too: every later block must come after its time.
@@ -104,8 +104,8 @@ def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
 def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators: Validators | None = None) -> str:
     """Return why a running node cannot become ready, or "" if it can.
 
-    ``absent``: the validators out of its reach, with what they are instead: killed, paused, cut off. ``validators``:
-    those in force, by default the founders.
+    ``absent`` maps each unreachable validator to its state: killed, paused or cut off. ``validators`` is the set in
+    force, by default the founders.
     """
     validators = validators or genesis.validator_set
     present = [seat for seat in validators.members if seat.name not in absent]

@@ -41,7 +41,8 @@ async def change_risks(
 ) -> list[str]:
     """Return a sentence for each risk of making these changes now.
 
-    Before a decision a new node can still be started. The caller then passes ``warn``, which gets that risk instead.
+    Before the vote is decided, there is still time to start a new node. The caller then passes ``warn``, which gets
+    that risk instead.
     """
     risks = []
     if any(isinstance(change, to.SeatValidator | to.UnseatValidator | to.ExpelMember) for change in changes):
@@ -98,8 +99,9 @@ def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> lis
 async def seat_risks(
     remote: Remote, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None = None
 ) -> list[str]:
-    """Return a sentence if the nodes that run now would be no quorum of these seats, or of them after the proposals
-    that are accepted already."""
+    """Return a warning if the running nodes would not be a quorum of these seats, now or after the
+    accepted proposals.
+    """
     if remote.consortium.genesis.engine != "simplex":
         return []
     risks = await _missing_quorum(remote, client, seats, warn)

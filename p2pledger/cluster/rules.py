@@ -23,7 +23,10 @@ __all__ = ["RulesStanding", "lay_out", "read_standing", "require_quorum", "rules
 
 @dataclass(frozen=True, slots=True)
 class RulesStanding:
-    """``in_force``: the version of the next block. ``to_come``: (version, first epoch), ascending."""
+    """A network's rules versions.
+
+    ``in_force`` is the next block's, and ``to_come`` has ascending (version, first epoch) pairs.
+    """
 
     height: int
     epoch: int

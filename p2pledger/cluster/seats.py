@@ -1,4 +1,4 @@
-"""The validators that a cluster's network has at present. Votes change them, so the genesis does not tell.
+"""The validators that a cluster's network has at present. Votes change them, so they may differ from the genesis.
 
 A validator is *external* if the cluster does not run its node, as when an institution has joined by invitation.
 """
@@ -42,7 +42,7 @@ def with_seats(nodes: Iterable[NodeState], validators: Validators) -> tuple[Node
 
 
 def refuse_external(external: Iterable[Validator], what: str) -> None:
-    """Raise InvalidInput ``external_validator``, which says ``what``, if there is any."""
+    """Raise InvalidInput ``external_validator`` with the message ``what``, if there is an external validator."""
     if names := ", ".join(seat.name or seat.key.hex()[:16] for seat in external):
         raise InvalidInput(
             what,

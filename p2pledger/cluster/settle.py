@@ -1,4 +1,4 @@
-"""``settle``: the earlier name of ``Client.submit_and_wait``, kept for programs that call it."""
+"""``settle``: the earlier name of ``Client.submit_and_wait``, kept for scripts that call it."""
 
 from __future__ import annotations
 

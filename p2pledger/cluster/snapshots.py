@@ -1,7 +1,7 @@
 """Saves and restores the stores of all of a cluster's nodes together, as named snapshots.
 
-A node that goes back in time alone contradicts itself: it votes again where it has voted, and its peers hold blocks
-that it no longer knows. So nothing here keeps or puts back a single node.
+A node that is restored on its own contradicts itself: it votes again in old views, and its peers hold blocks that it
+has lost. So single nodes are never saved or restored.
 
     snapshots/NAME/snapshot.json    the height, and how the clocks and the network were
     snapshots/NAME/nodes/CCDC/      what the node had stored; not its key, its configuration and its logs
@@ -12,8 +12,8 @@ that it no longer knows. So nothing here keeps or puts back a single node.
 A snapshot also says which nodes the cluster had. A restore moves those that were added later to ``spare/``, and brings
 back from there those that an earlier restore has removed.
 
-All nodes are closed while this works. Files are copied first, which a full disk can refuse without harm. Once
-``restoring`` is there the new state counts: whoever dies then has ``finish`` do the rest before the next start.
+All nodes are closed while this works. Files are copied first, so a full disk does no harm. The restore is committed
+once ``restoring`` exists. After a crash, ``finish`` completes it before the next start.
 """
 
 from __future__ import annotations
@@ -85,7 +85,10 @@ _NEVER_CHANGED: Final = ".snapshot"
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """``height``: of the newest block that was final on all nodes. ``time_ms``: when it was taken, in Unix time."""
+    """A saved state of a cluster.
+
+    ``height`` is the newest block that was final on all nodes, and ``time_ms`` the Unix time of saving.
+    """
 
     name: str
     height: int
@@ -97,7 +100,7 @@ class Snapshot:
 class World:
     """A cluster's state apart from its nodes' files.
 
-    ``block``: the newest final one, its hash in hexadecimal; ``ahead_ms``: how far all clocks were ahead.
+    ``block`` is the newest final block's hash in hexadecimal. ``ahead_ms`` is how far all clocks were ahead.
     """
 
     height: int
@@ -119,7 +122,7 @@ def remove_unnamed(directory: Path) -> None:
 
 
 def refuse_name(directory: Path, name: str) -> None:
-    """InvalidInput if no snapshot can have this name, or one has it."""
+    """Raise InvalidInput if a snapshot name is invalid or taken."""
     if not _NAME.fullmatch(name):
         hint = "Use up to 64 letters, digits, spaces and any of _ . + -"
         raise InvalidInput(f"a snapshot cannot be called {name!r}", hint=hint, code="bad_name")
@@ -133,7 +136,10 @@ def refuse_name(directory: Path, name: str) -> None:
 
 
 def take(directory: Path, nodes: Sequence[str], name: str, world: World) -> Snapshot:
-    """Copies what the nodes have stored. P2PLedgerError ``not_kept`` if the disk refuses it; then nothing is left."""
+    """Copy the nodes' stores into a new snapshot.
+
+    If the disk fails, raise P2PLedgerError ``not_kept`` and leave nothing.
+    """
     folder = directory / _FOLDER
     unfinished = folder / f".{name}"
     try:
@@ -163,13 +169,16 @@ def take(directory: Path, nodes: Sequence[str], name: str, world: World) -> Snap
 
 
 def snapshots_in(directory: Path) -> tuple[Snapshot, ...]:
-    """All that are whole, the oldest first. BadConfiguration for one that cannot be read."""
+    """Return all complete snapshots, the oldest first. Raises BadConfiguration for an unreadable one."""
     found = [_about(directory, name)[0] for name in _names(directory)]
     return tuple(sorted(found, key=lambda snapshot: snapshot.time_ms))
 
 
 def world_of(directory: Path, name: str) -> tuple[Snapshot, World]:
-    """The snapshot of this name. InvalidInput, with a suggestion, for a name that none has."""
+    """Return the snapshot with this name, and its world.
+
+    Raises InvalidInput, with a suggestion, for an unknown name.
+    """
     if name not in (known := _names(directory)):
         hint = suggestion(name, known) if known else "Take one with: p2pledger cluster snapshot NAME"
         raise InvalidInput(f"there is no snapshot {name!r}", hint=hint, code="unknown_snapshot")
@@ -196,7 +205,7 @@ def _about(directory: Path, name: str) -> tuple[Snapshot, World]:
 
 
 def remove(directory: Path, name: str) -> None:
-    """Deletes a snapshot. InvalidInput for a name that none has."""
+    """Delete a snapshot. Raises InvalidInput for an unknown name."""
     world_of(directory, name)
     unfinished = directory / _FOLDER / f".{name}"
     shutil.rmtree(unfinished, ignore_errors=True)

@@ -32,7 +32,10 @@ _PATIENCE_S: Final = 6.0
 
 @dataclass(frozen=True, slots=True)
 class PeerLine:
-    """Another validator. ``root``: ``same`` or ``differs`` at the lower of the two heights, or ``unknown``."""
+    """Another validator's status.
+
+    ``root`` compares state roots at the lower of the two heights: ``same``, ``differs`` or ``unknown``.
+    """
 
     name: str
     address: str
@@ -43,7 +46,10 @@ class PeerLine:
 
 
 async def status_of(institution: Institution, *, compare: bool) -> tuple[Health, list[PeerLine]]:
-    """The health of its node; with ``compare``, the other validators too. CannotConnect ``not_running``."""
+    """Return the health of an institution's node, and with ``compare`` the other validators' status.
+
+    Raises CannotConnect ``not_running``.
+    """
     genesis, keypair = load_genesis(institution.directory), load_keypair(institution.folder)
     contacts = {one.key: one for one in institution.contacts()}
     name, own, lines = institution.card.name, institution.place(), list[PeerLine]()

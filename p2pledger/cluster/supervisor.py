@@ -26,7 +26,7 @@ __getattr__ = moved_names(__name__)
 
 
 async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> str:
-    """Serves the cluster's socket until ``down`` is asked for or a signal comes. Returns what ended it."""
+    """Serve the cluster's control socket until the request ``down`` or a signal arrives. Return which it was."""
     ending = trio.Event()
     reason = ""
 
@@ -76,7 +76,7 @@ def _tell_progress(stream: trio.SocketStream, sentence: str) -> None:
 async def _obey(
     cluster: Cluster, asked: dict[str, Any], on_progress: Callable[[str], None]
 ) -> tuple[dict[str, Any], bool]:
-    """The answer to one request, and whether it is the last."""
+    """Execute one request. Return its answer, and whether it is the last request."""
     try:
         node = str(asked.get("node", ""))
         match asked.get("do"):

@@ -29,8 +29,8 @@ for _ in range(300):  # Nodes may still be ending, and write.
 class TemporaryFolder:
     """``with TemporaryFolder() as folder``: gone at the end of the block, or soon after the end of this process.
 
-    A process that is killed cannot clean up. So a small one of its own waits at a pipe, which closes with whoever made
-    the folder, and removes it.
+    A process that is killed cannot clean up. So a small helper process waits on a pipe, and removes the folder when the
+    creator's end of the pipe closes.
     """
 
     def __init__(self, prefix: str = "p2pledger-", parent: str | Path | None = None) -> None:

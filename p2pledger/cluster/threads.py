@@ -1,8 +1,8 @@
 """All nodes of a cluster in this process: in one Trio run, which has a thread of its own.
 
-It is the same node, with its disk, its sockets and TLS, without the second in which a process starts Python and imports
-everything. A thread keeps it apart from the program: a clock that a test sets, Ctrl-C, and code that does not await
-concern the program alone. What needs a process is refused (``pause``) or less hard (``kill``).
+The nodes use real files, sockets and TLS, but save the second that a new process needs to start Python and import
+everything. The thread isolates them from the caller's mock clocks, Ctrl-C and blocking code. Actions that need a
+process are refused (``pause``) or less abrupt (``kill``).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ __all__ = ["NodeInThread", "NodesThread"]
 
 
 class NodesThread:
-    """A Trio run beside that of the program. Begins with the first node, and ends with ``end``."""
+    """The thread with the nodes' Trio run. It starts with the first node, and stops on ``end``."""
 
     def __init__(self) -> None:
         self._thread: threading.Thread | None = None
@@ -122,7 +122,9 @@ class NodeInThread(Node):
         """Do nothing: a node in a thread is never paused."""
 
     def strike(self) -> None:
-        """Drops the node: what it has not stored is lost. But its files and sockets are closed in good order, as no
-        power cut does it."""
+        """Cancel the node, so that it loses its unstored records.
+
+        Unlike in a power cut, its files and sockets are closed cleanly.
+        """
         if self.is_running:
             self._thread.call_soon(self._scope.cancel)

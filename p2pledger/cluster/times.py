@@ -31,7 +31,7 @@ def duration_ms(when: str | timedelta | date) -> int | None:
 def moment_ms(when: str | timedelta | date, *, or_duration: bool = True) -> int:
     """Return the Unix time of a time with its offset, or of the start of a day in UTC. InvalidInput ``bad_time``.
 
-    ``or_duration``: the error says that the caller would also take a duration.
+    With ``or_duration``, the error says that a duration is accepted too.
     """
     text = _text(when)
     try:

@@ -25,7 +25,8 @@ _NO_LIMIT_S: Final = float("inf")
 
 
 class Voters:
-    """``ledger`` has the voters' keys. The member ``proposer`` proposes, and pays all fees.
+    """Proposes and votes with local keys. ``ledger`` has the voters' keys, and the member ``proposer`` proposes and
+    pays all fees.
 
     The caller sets the time limit.
     """

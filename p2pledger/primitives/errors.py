@@ -18,7 +18,7 @@ class P2PLedgerError(Exception):
     """Base of all errors that the product raises on purpose.
 
     ``what`` is one sentence; ``where``, ``why`` and ``hint`` are optional and shown after it. ``code`` is stable and
-    may be matched by programs; a subclass sets it, an instance may narrow it.
+    may be matched by scripts; a subclass sets it, an instance may narrow it.
     """
 
     code = "error"

@@ -54,7 +54,7 @@ class Keypair:
 
     @property
     def is_external(self) -> bool:
-        """Whether an external program signs, which may be slow."""
+        """Whether an external process signs, which may be slow."""
         return False
 
     @property

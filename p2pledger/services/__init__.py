@@ -1,1 +1,1 @@
-"""Programs that run beside the nodes, and the readers of other systems' files and messages."""
+"""Services that run beside the nodes, and the readers of other systems' files and messages."""

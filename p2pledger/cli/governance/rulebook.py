@@ -70,7 +70,7 @@ def _sections(book: Rulebook) -> _Sections:
 
 
 def _message_versions() -> dict[str, dict[str, Any]]:
-    """Return the ISO 20022 versions of this program's gateway. They are not part of the ledger's state."""
+    """Return the ISO 20022 versions of this release's gateway. They are not part of the ledger's state."""
     from p2pledger.services.iso20022.versions import READ, WRITTEN, family
 
     return {

@@ -99,7 +99,7 @@ class _FileSending(Sending):
 
 
 class MarketCommands(TyperGroup):
-    """All operations in one flat group, for programs that embed ``app``. ``layout.py`` groups them by noun."""
+    """All operations in one flat group, for scripts that embed ``app``. ``layout.py`` groups them by noun."""
 
     def list_commands(self, ctx: Any) -> list[str]:
         from p2pledger.primitives.notation.operations import NAMES

@@ -45,5 +45,5 @@ class KnownNodes:
         listed = {one.key: contacts.by_key[one.key] for one in told if one.key in contacts.by_key}
         contacts.by_key = dict(islice((listed | contacts.by_key).items(), _MAX_NODES))
         if self._directory is not None:
-            with suppress(OSError):  # In a read-only directory each program learns them again.
+            with suppress(OSError):  # In a read-only directory each process learns them again.
                 await trio.to_thread.run_sync(Contacts(dict(contacts.by_key)).save, self._directory)

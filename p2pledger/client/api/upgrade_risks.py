@@ -79,7 +79,7 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
     ]
     more = f" and {len(reasons) - _MAX_NAMED} more" if reasons[_MAX_NAMED:] else ""
     named = visible(", ".join(reasons[:_MAX_NAMED])) + more
-    # An older node cannot report its peers. Programs that vote through it for rules which it runs must keep working.
+    # An older node cannot report its peers. Clients that vote through it for rules which it runs must keep working.
     own = releases[client.node.node_key]
     is_trusted = own == NodeRelease.older(client.node.wire_version) and own.rules >= version
     weight = validators.total_weight - sum(seat.weight for seat in unfit if seat.key in releases or not is_trusted)

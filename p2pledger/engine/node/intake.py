@@ -398,7 +398,7 @@ class Intake:
         signed = signed_columns(batch, self._network_id, self._parameters)
         if signed is None:
             return False
-        # A neighbour with an older program takes operations to come for a bad batch, and blames who passed it on.
+        # A neighbour of an older release takes newer operations for a bad batch, and blames the node that relayed it.
         return (signed.rules_version <= self._rules_version and self.may_make(signed.maker, signed.epoch)) or None
 
     def receive(self, data: bytes, sender: bytes, *, wanted: bool, digest: bytes | None = None) -> None:

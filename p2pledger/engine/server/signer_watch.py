@@ -47,7 +47,7 @@ class WatchedSigner(Keypair):
         assert isinstance(signer, ExternalSigner)
         super().__init__(signer.public_key, b"")
         self._signer, self._directory, self._network_id, self._log = signer, directory, network_id, log
-        signer.sign_timeout_s = PROMPT_TIMEOUT_S  # Then a program that hangs is replaced.
+        signer.sign_timeout_s = PROMPT_TIMEOUT_S  # Then a signer that hangs is replaced.
         self._trouble = "it has not answered yet"
         self._failed = trio.Event()
         self._renew_at_s = -inf
@@ -111,7 +111,7 @@ class WatchedSigner(Keypair):
         """Return whether the signer signs in time. An absence ends only with a test that began during it."""
         was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
         try:
-            if was_away:  # Starting the program and logging in may take longer.
+            if was_away:  # Starting the signer and logging in may take longer.
                 await trio.to_thread.run_sync(sign, abandon_on_cancel=True)
             await trio.to_thread.run_sync(_in_time, sign, abandon_on_cancel=True)
         except SignerFailed as error:

@@ -79,7 +79,7 @@ class ExternalSigner(Keypair):
         return None if self.session_key_file is None else session_keys.load(self.session_key_file, self.public_key)
 
     def unlock(self) -> None:
-        if self.session_key() is None:  # Otherwise handshakes do not need the program.
+        if self.session_key() is None:  # Otherwise handshakes do not need the signer.
             self._require_program()
 
     def _require_program(self) -> None:

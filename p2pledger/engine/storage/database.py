@@ -126,7 +126,7 @@ class Connection:
             # Damage can turn a blob into text; the checksum then refuses it, and decoding it must not fail before that.
             self._sqlite.text_factory = lambda data: data.decode("utf-8", "replace")
             try:
-                # Python and SQLite may both be built to trust a file's schema; this program wrote it, or it is refused.
+                # Python and SQLite may both be built to trust a file's schema; p2pledger wrote it, or it is refused.
                 self._sqlite.execute("PRAGMA trusted_schema = OFF")
                 self._sqlite.execute("PRAGMA cell_size_check = ON")
                 if alone:

@@ -238,7 +238,7 @@ def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
 def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
     """Blocks per second, cores of all validators, and the processor time of an average one per block and per trade.
 
-    A figure is None where its divisor is zero. Runs stored by e67925b lack ``wall_s``: their processor time and blocks
+    A figure is None where its divisor is zero. Runs stored by 0.2.0 lack ``wall_s``: their processor time and blocks
     cover the whole run, whose length is taken from its series. Runs of ``bench load`` have no figures of the nodes.
     """
     nodes = run["nodes"]

@@ -1,6 +1,6 @@
 """Formats result rows for display: headings in words with units, and no uninformative columns.
 
-Rows keep short names with the unit at the end (``p99_ms``, ``cores_used``), for programs. Here they become words.
+Rows keep short names with the unit at the end (``p99_ms``, ``cores_used``), for scripts. Here they become words.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ def describe_machine(folder: Path) -> Machine:
 
 
 def busy_cores(seconds: float = 0.3) -> float:
-    """Return how many of this process's cores other programs use while it sleeps."""
+    """Return how many of this process's cores other processes use while it sleeps."""
     mine = {f"cpu{number}" for number in os.sched_getaffinity(0)}
 
     def ticks() -> tuple[int, int]:

@@ -33,7 +33,7 @@ def fresh_run(
 
     An interruption is passed on, and waits until the run's cluster is down. So does the end of ``within_s``: what has
     not ended by then is interrupted, and raises with the code ``overdue``; it is killed if it has not stopped
-    ``stop_within_s`` later. ``command`` is the program that is given the plan on its input.
+    ``stop_within_s`` later. ``command`` starts the process that gets the plan on its input.
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
         command = module_command("p2pledger.lab.bench.worker")

@@ -486,7 +486,7 @@ async def _run_on(
             for name in cluster.nodes:
                 others.start_soon(_measure_usage, cluster, name, plan, load, usage)
             nursery.start_soon(sample_series, load, plan, tally, series, progress)
-            # A user's program has no real-time priority, and would starve the nodes with it.
+            # A user's process has no real-time priority, and would starve the nodes with it.
             with ahead_of_others() if calls is None else nullcontext():
                 await load.run()
             if calls is not None:

@@ -70,7 +70,7 @@ def _run(task: dict[str, Any]) -> None:
     from p2pledger.lab.bench.storage import StoragePlan, run_storage
 
     # A collection in the middle of the window would be a stall of the generator, not of the ledger.
-    if task["plan"].get("through") != "library":  # There it is part of what a user's program costs.
+    if task["plan"].get("through") != "library":  # There it is part of what a user's script costs.
         gc.disable()
     # Elsewhere than at a checkpoint, Ctrl-C can hit Trio while it starts a task.
     run = partial(trio.run, restrict_keyboard_interrupt_to_checkpoints=True)

@@ -256,7 +256,7 @@ def names_in(text: str) -> list[str]:
 def find_scenario(name: str) -> Path:
     """The file of a scenario: a path to it, or its name. InvalidInput, with a suggestion, where there is none.
 
-    Names are looked for in the folder ``scenarios`` here, and among those that come with the program.
+    Names are looked for in the folder ``scenarios`` here, and among those that come with the package.
     """
     if name.endswith(".toml") or "/" in name:
         path = Path(name)

@@ -14,7 +14,7 @@ from p2pledger.lab.sim.volume import Volume
 
 _PAGE_BYTES: Final = 4_096
 _FILE_HEADER_BYTES: Final = 100
-"""A file with another header counts as that of another program, and is refused."""
+"""A file with another header counts as foreign, and is refused."""
 _LINK_BYTES: Final = 4
 """An overflow page begins with the number of the next one."""
 

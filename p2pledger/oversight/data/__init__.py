@@ -1,5 +1,5 @@
-"""The index of a node as tables that people can read (docs/integrating/export-and-sql.md). All of it runs beside the
-node, not in it.
+"""Presents a node's index as readable tables (docs/integrating/export-and-sql.md). All of it runs beside the node, not
+in it.
 
 columns.py      every column: its name, type and meaning
 source.py       which part of the ledger is read, and for whom

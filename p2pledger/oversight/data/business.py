@@ -115,7 +115,7 @@ class _Trades:
         self.instructions = Instructions(past, reading_at(past, source.selection.last, self._scope))
 
     def of_pieces(self, pieces: Iterable[Found], height: int) -> Iterator[Fulfilment]:
-        """Yield the trade of each instruction once. One that not all sides have agreed to is no trade."""
+        """Yield each instruction's trade once. Instructions that not all sides have agreed to are skipped."""
         seen: set[bytes] = set()
         for piece in pieces:
             if not piece.row.is_agreed:
@@ -170,7 +170,10 @@ class _Block:
                 yield from self._rows(owners, identifier, own, None)
 
     def filled(self, fills: Iterable[tuple[ExecutionEntry, ExecutionEntry, BookLabel]]) -> Iterator[Row]:
-        """Yield the trades in order books. Each side's reference is for its own readers and the venue's."""
+        """Yield the rows of order-book trades.
+
+        Each side's reference is shown only to that side's readers and the venue's.
+        """
         source, height, scope = self._source, self._height, self._source.scope
         shown = (
             (sale, purchase, book)

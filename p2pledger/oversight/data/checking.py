@@ -34,11 +34,14 @@ __all__ = ["check_part", "compare", "indexed", "ledger_parts", "stored"]
 _NO_KEY: Final = bytes(32)
 _RECORDS_AT_ONCE: Final = 256
 _CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
-"""(column, value in a file of an earlier release, present value). No file proves its release, so these are reported."""
+"""Values that earlier releases exported differently: (column, old value, current value).
+
+A file cannot prove its release, so these are reported.
+"""
 
 
 def ledger_parts(out: Path) -> list[Part]:
-    """The files of the table ``ledger``, in the format that reaches furthest."""
+    """Return the files of the table ``ledger``, in the format whose files reach the greatest height."""
     found = (parts_in(out, TABLES["ledger"], form) for form in formats.FORMATS)
     return max(found, key=lambda parts: parts[-1].last if parts else -1)
 

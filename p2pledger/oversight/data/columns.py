@@ -24,7 +24,7 @@ class Kind(Enum):
     INTEGER = "BIGINT"
     TEXT = "VARCHAR"
     AMOUNT = "DECIMAL(38,18)"
-    """Holds every amount: the ledger counts up to 2^64 smallest units, with up to 18 decimals."""
+    """A decimal type that holds every amount: up to 2^64 smallest units, with up to 18 decimals."""
     TIME = "TIMESTAMPTZ"
     DAY = "DATE"
     FLAG = "BOOLEAN"

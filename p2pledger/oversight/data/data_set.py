@@ -77,7 +77,7 @@ class Description:
 
 
 class DataSet:
-    """One run of the writer of a node. Each method raises StoreUnavailable."""
+    """A data set, as written by one run of one node's exporter. Each method may raise StoreUnavailable."""
 
     def __init__(self, destination: Destination, node: str) -> None:
         self.destination, self._node = destination, node
@@ -134,7 +134,10 @@ class DataSet:
             raise InvalidInput(what, where=self.destination.name, code="other_writer")
 
     def staged(self) -> list[str]:
-        """Return the names of the staged files. Ask before ``last_filed``, so that no file slips between the two."""
+        """Return the names of the staged files.
+
+        Call it before ``last_filed``, so that a file being moved is not missed.
+        """
         return self.destination.list(_STAGED)
 
     def discard(self, staged: str) -> None:
@@ -151,7 +154,10 @@ class DataSet:
         return reached
 
     def publish(self, path: str, source: IO[bytes]) -> None:
-        """Make a whole file appear. InvalidInput ``other_writer`` if this run has lost its claim."""
+        """Upload a file, and move it into place atomically.
+
+        Raises InvalidInput ``other_writer`` if this run has lost its claim.
+        """
         staged = f"{path.rpartition('/')[2]}.{secrets.token_hex(8)}.partial"
         self.destination.upload(f"{_STAGED}/{staged}", source)
         try:

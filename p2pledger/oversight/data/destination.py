@@ -40,7 +40,10 @@ class StoreUnavailable(P2PLedgerError):
 
 
 class Destination:
-    """Paths are relative to the root and use ``/``. ``name`` is safe to show. Each method raises StoreUnavailable."""
+    """A folder or bucket.
+
+    Paths are relative to its root and use ``/``. ``name`` has no secrets. Each method may raise StoreUnavailable.
+    """
 
     def __init__(self, out: str, filesystem: pyarrow.fs.FileSystem | None = None) -> None:
         """Open a folder, an ``s3://`` address or a path in ``filesystem``. Raises InvalidInput ``usage``."""

@@ -40,13 +40,16 @@ __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_fil
 BLOCKS_A_FILE: Final = 1_000
 MANIFEST_FILE: Final = "_export.json"
 FOLLOW_FOLDER: Final = "_follow"
-"""Marks a data set that ``follow.py`` keeps. Its files lie in a folder for each day, such as ``date=2026-03-02``."""
+"""The folder that marks a data set of ``follow.py``.
+
+Such a set has a folder for each day, such as ``date=2026-03-02``.
+"""
 _ELSEWHERE: Final = "Give another folder with --out, or delete this one"
 
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """One file, and the heights that it covers. ``asset``: of a state table, the one that it is limited to."""
+    """One exported file, and the heights that it covers. ``asset`` is set if a state table is limited to one asset."""
 
     path: Path
     first: int

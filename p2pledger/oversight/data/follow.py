@@ -31,9 +31,9 @@ __all__ = ["Reached", "Waiting", "Written", "follow"]
 _POLL_S: Final = 1.0
 _MAX_RETRY_S: Final = 60.0
 _START_S: Final = 10.0
-"""The time for a node that has just started to create its index."""
+"""The time allowed for a node that has just started to create its index."""
 _STOP_S: Final = 10.0
-"""After a stop, the time for the blocks that are final already."""
+"""The time allowed after a stop for exporting the blocks that are already final."""
 _PASSING: Final = (StoreUnavailable.code, "index_behind", "no_index")
 
 
@@ -151,7 +151,10 @@ def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:
 
 
 def _locked(folder: Path, destination: Destination) -> DirectoryLock:
-    """Take a local lock. Unlike the claim in the store, it tells a running export of this node from a crashed one."""
+    """Take a local lock.
+
+    Unlike the claim in the store, it distinguishes a running export of this node from a crashed one.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     try:
         return DirectoryLock(folder, "p2pledger report export --follow")

@@ -48,7 +48,7 @@ def write(file: IO[bytes], form: str, table: DataTable, rows: Iterable[Row], not
 
 
 def _as_text(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[Any]]:
-    """Times and days in ISO 8601."""
+    """Yield the rows with their times and days in ISO 8601."""
     places = [(at, _TEXTS[column.kind]) for at, column in enumerate(columns) if column.kind in _TEXTS]
     for row in rows:
         values = list(row)
@@ -59,7 +59,7 @@ def _as_text(columns: Sequence[Column], rows: Iterable[Row]) -> Iterator[list[An
 
 
 def json_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
-    """An object for each row."""
+    """Yield a line of JSON for each row."""
     names, encode = [column.name for column in columns], json.JSONEncoder(ensure_ascii=False).encode
     return (encode(dict(zip(names, row, strict=True))) + "\n" for row in rows)
 
@@ -71,7 +71,7 @@ def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Itera
 
 
 def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
-    """The rows of a file, to be compared with ``as_read``. ValueError where it is no file of this table."""
+    """Yield a file's rows, for comparison with ``as_read``. Raises ValueError if it is not a file of this table."""
     if path.suffix == ".parquet":
         require_packages("Parquet", "pyarrow")
         from p2pledger.oversight.data.arrow import read_parquet

@@ -14,7 +14,7 @@ __all__ = ["Moved", "merged"]
 
 
 class Moved(NamedTuple):
-    """A stored ``MovementEntry``, after the number of its transaction (from 1) and its kind."""
+    """A stored ``MovementEntry``, preceded by its transaction's number (from 1) and its kind."""
 
     number: int
     kind: int

@@ -4,8 +4,8 @@
     first   = [1, bytes(finality), bytes(block)]  the register's block; finality is of the next, which has the root
     further = [bytes(proof), ...]               one for each row of the register, in its order
 
-A row has the proof of its holding first. Those of OWNERS and PARTIES follow where it names a party, and those of ASSETS
-and FLOWS where it is the first of its asset. Holdings that add up to what is outstanding are all that there are.
+Each row starts with the proof of its holding. Proofs from OWNERS and PARTIES follow if it names a party, and from
+ASSETS and FLOWS if it is its asset's first row. If the holdings add up to the outstanding amount, none is missing.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ def proofs_path(part: Part) -> Path:
 
 
 def write_proofs(source: Source, part: Part) -> None:
-    """Executes the chain again up to the register's height: a node keeps only the trees of its newest states."""
+    """Write a register's proofs.
+
+    This re-executes the chain up to its height, since a node keeps only its newest state trees.
+    """
     state, finality = _certified_state(source)
     proofs_path(part).parent.mkdir(exist_ok=True)
     with whole_file(proofs_path(part)) as file:
@@ -132,7 +135,7 @@ def _records(file: IO[bytes]) -> Iterator[Value]:
 
 
 def _rows(records: Iterator[Value], header: Header, root: bytes, missing: dict[bytes, int]) -> Iterator[Row]:
-    """The rows that are proved. ``missing`` gets, by asset, the outstanding units that none of them holds."""
+    """Yield the proved rows. ``missing`` receives, by asset, the outstanding units that these rows do not cover."""
     before, decimals = b"", 0
     for record in records:
         listed = Fields((record,), what="proofs of a row", count=1).binaries("proofs", most=_MOST_PROOFS)

@@ -112,7 +112,10 @@ class Source:
 
 
 class Owners:
-    """The names of the owners of some accounts, fetched together: one by one it would take most of an export's time."""
+    """Looks up the owners of many accounts, and their names, in bulk.
+
+    Single lookups would take most of an export's time.
+    """
 
     def __init__(self, source: Source, accounts: Iterable[bytes]) -> None:
         self._scope, wanted = source.scope, set(accounts)

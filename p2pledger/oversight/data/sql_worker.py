@@ -174,7 +174,7 @@ class _Engine:
 
 
 def _without_misread_types(result: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
-    """Turn values into text that DuckDB would hand to Arrow as a signed number, or as its own inner bytes."""
+    """Cast to text the values that DuckDB would pass to Arrow as a signed number, or in its internal encoding."""
     types = [str(each) for each in result.types]
     if not any(map(_MISREAD.search, types)):
         return result

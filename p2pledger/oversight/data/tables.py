@@ -70,7 +70,7 @@ class DataTable:
     is_history: bool = True
     page: int = 16_384
     has_period: bool = False
-    """Whether a state table leaves out what ended before the first selected block. Its folder has one file."""
+    """Whether a state table omits records that ended before the first selected block. Its folder then has one file."""
     read_earlier: Callable[[Source], Iterator[Row]] | None = None
     """Yields the rows that earlier releases exported, if they left some out."""
 
@@ -252,7 +252,9 @@ def _instructions(source: Source, *, with_followers: bool = True) -> Iterator[Ro
 
 
 def _with_followers(source: Source, changes: Iterable[_Instructed]) -> Iterator[_Instructed]:
-    """Add each follower whose reason changed only through its principal's row, as at a third party's affirmation."""
+    """Add the second side of a matched pair if its reason changed only through the principal's row, as on a third
+    party's affirmation.
+    """
     for height, key, row in changes:
         yield height, key, row
         if row.is_open and row.is_principal and row.pair and row.participants > 2:
@@ -299,7 +301,7 @@ def _reason(source: Source, height: int, row: InstructionRow) -> str:
 
 
 def _shows_instruction(source: Source, height: int, identifier: bytes, read_at: int = 0) -> bool:
-    """A trade is shown with its price to its participants and to the keepers of its assets.
+    """Return whether the reader may see a trade with its price. Its participants and its assets' keepers may.
 
     ``read_at`` is an earlier height whose state has the instruction, if it has retired.
     """

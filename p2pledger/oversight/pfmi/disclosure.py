@@ -64,12 +64,12 @@ class Answer:
     title: str
     applies: bool
     reason: str
-    """Why it applies, or why not."""
+    """Why the principle applies, or why not."""
     statements: tuple[Statement, ...]
     question: str
     """The part that only the operator can state."""
     operator_statement: str
-    """Empty until the operator states it. The ledger does not check it."""
+    """The operator's answer; empty until it is given. The ledger does not check it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ class Evidence:
     """The view, table, parameter or rule."""
     value: str
     command: str
-    """Prints the value. Without ``--at`` it reads the newest state."""
+    """The command that prints the value. Without ``--at`` it reads the newest state."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,7 +31,10 @@ def template() -> str:
 
 
 def read_answers(path: Path) -> dict[str, str]:
-    """Return the answers that are not blank. InvalidInput for a missing file, an unknown key or a value but text."""
+    """Return the answers that are not blank.
+
+    Raises InvalidInput for a missing file, an unknown key or a value that is not text.
+    """
     if not path.is_file():
         raise InvalidInput(f"there is no file {path}", hint="'report pfmi --template' prints one", code="no_file")
     found = toml_of(text_of(read_bounded(path), str(path)), str(path), "the operator's file")

@@ -37,9 +37,9 @@ _GROUPINGS: Final = ("total", "party", "reason", "age")
 class Fail:
     """One fail, with the last reason for which it failed. One that pays in several moneys has a line for each.
 
-    ``parties`` are at fault; none is where an order or a rule stops it. ``age`` counts business days from the
-    settlement day to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the sum of its
-    payments; a delivery free of payment has none.
+    ``parties`` are those at fault, and empty if a regulatory order or a rule blocks it. ``age`` counts business days
+    from the settlement date to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the
+    sum of its payments; a delivery free of payment has none.
     """
 
     id: bytes

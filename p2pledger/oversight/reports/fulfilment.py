@@ -3,8 +3,8 @@
 An open or cancelled instruction's legs are the amounts that have not moved, and each successor's legs derive from its
 original's by position. So the unsettled amounts are traced back to the legs of the trade, exactly.
 
-A successor that was transformed later has other legs. Its original's amounts are then known only if all of them have
-settled, or none.
+A successor that was later transformed has different legs. Its original's amounts are then known only if all of them
+have settled, or none.
 
 A side can retire while its original stays. If that happened before the index begins, the side is *missing*: any amount
 of it may have settled. A status or an amount is then given only if it holds for every outcome of that side.
@@ -32,7 +32,7 @@ class Fulfilment(NamedTuple):
     settled: dict[LegRow, int | None]
     """The units that have moved, by agreed leg; None where that depends on a missing side."""
     pieces: list[Found]
-    """The instructions that carry the rest."""
+    """The instructions that carry the unsettled remainder."""
     has_parts: bool
     """Whether a settled part was cut from the trade or from one of its successors."""
     is_complete: bool
@@ -63,7 +63,7 @@ class Visibility(Protocol):
     def shows(self, found: Found) -> bool: ...
 
     def shows_side(self, legs: list[LegRow], height: int) -> bool:
-        """Return the same for a missing side, of which only the legs are known."""
+        """Return whether the reader sees a missing side, of which only the legs are known."""
 
 
 class _Rest(NamedTuple):
@@ -148,7 +148,7 @@ def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibil
 
 
 def _shown_sides(instructions: Instructions, whole: Found, height: int, visibility: Visibility) -> list[_Side]:
-    """Return the sides that the reader sees, or all if it sees only the whole."""
+    """Return the sides of a trade that the reader sees. A reader that sees only the whole trade gets all of them."""
     legs, since = legs_of(whole.books, whole.key), instructions.closed_at(whole)
     sides = [
         _Side(
@@ -183,7 +183,7 @@ def _allocations(instructions: Instructions, whole: Found, height: int) -> Itera
 
 
 def _positions(whole: Found, allocations: list[Found]) -> Iterator[list[int]]:
-    """Yield the positions of each allocation's legs in the whole, by repeating the cuts."""
+    """Yield the positions of each allocation's legs in the original trade, by repeating the allocation."""
     rest = trade_of(whole.books, whole.key, whole.row)
     for piece in allocations:
         [quantity] = (leg.amount for leg in agreed_legs(piece.books, piece.key) if leg.asset == rest.delivery.asset)

@@ -28,14 +28,16 @@ from p2pledger.primitives.responses.history import ENTRY_KINDS, DealingEntry
 _STATUS_EVENT: Final = ENTRY_KINDS.index(DealingEntry)
 _ENDED: Final = ("settled", "cancelled", "rejected")
 _NUMBERED: Final = re.compile(r"/[0-9]+\Z")
-"""The end of the reference of a part or an allocation."""
+"""The numeric suffix in the reference of a part or an allocation."""
 _MAX_WINDOW_BLOCKS: Final = 1_024
 _WINDOW_EVENTS: Final = 10_000
 _MAX_CACHED: Final = 4_096
 
 
 class Change(NamedTuple):
-    """An instruction's status before and after a block, as account statements word it; "" where it is absent."""
+    """An instruction's status before and after a block, in the words of account statements; ""
+    where it does not exist.
+    """
 
     height: int
     key: bytes
@@ -70,7 +72,10 @@ class Instructions:
         return Found(key, require_instruction(books, key), height, books)
 
     def latest(self, key: bytes, since: int, height: int) -> Found | None:
-        """Return an instruction at a height, or just before it retired. None if it is absent at ``since`` too."""
+        """Return an instruction as of a height, or as it was just before it retired.
+
+        Return None if it is also absent at ``since``.
+        """
 
         def is_absent(books: Books) -> bool:
             return books.read(InstructionRow.table, key) is None
@@ -124,7 +129,7 @@ class Instructions:
     # --- parts, allocations and novated sides -------------------------------------------------------------------------
 
     def whole_of(self, piece: Found) -> Found | None:
-        """Return the instruction that a principal was made from, as it stood then; None if it is no piece."""
+        """Return the instruction from which a piece was split, as it was at that time; None if this is not a piece."""
         row = piece.row
         if not (_NUMBERED.search(row.reference) or (row.origin is Origin.PARTY and not row.pair)):
             return None
@@ -133,7 +138,7 @@ class Instructions:
         return None if whole is None else self.at(whole, created)
 
     def is_part(self, piece: Found) -> bool:
-        """Return whether it was cut off to settle a trade in part."""
+        """Return whether an instruction was split off for a partial settlement."""
         whole = self.whole_of(piece) if _NUMBERED.search(piece.row.reference) else None
         return whole is not None and piece.key in made_from(whole.books, whole.key, whole.row)[: _cuts(whole).parts]
 
@@ -189,11 +194,14 @@ class Instructions:
         return lowest if exists(self._books(lowest)) else self._first(exists, lowest, found.height)
 
     def _first(self, test: Callable[[Books], bool], lowest: int, end: int) -> int:
-        """Return the first height below ``end`` from which on a test holds, or ``end``."""
+        """Return the first height below ``end`` from which a test holds, or else ``end``."""
         return bisect_left(range(end), True, lowest, key=lambda height: test(Books(self._index.at(height))))
 
     def _wholes_of_block(self, height: int) -> dict[bytes, bytes]:
-        """Return piece -> whole. A block that makes a piece changes its whole. The index's first one has no events."""
+        """Map the pieces made in a block to their original instructions, which that block also changes.
+
+        The index's first block has no events.
+        """
         self._check_time()
         books = Books(self._index.at(height))
         if height <= self._base:

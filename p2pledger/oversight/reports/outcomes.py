@@ -12,8 +12,9 @@ __all__ = ["Timeline", "is_failing"]
 
 
 def is_failing(row: InstructionRow) -> bool:
-    """Return whether the last settlement attempt failed. A locked instruction that an order blocks is stored as
-    pending."""
+    """Return whether the last settlement attempt failed. A locked instruction that a regulatory order blocks is stored
+    as pending.
+    """
     return row.settlement is Settlement.FAILING or (row.is_locked and row.reason is IsoReason.SBLO)
 
 
@@ -28,7 +29,7 @@ class Timeline:
         looks = sorted({self.ended - 1 if self.ended else height, row.irrevocable.height - 1}, reverse=True)
         is_known = not 0 < self.ended <= past.index.base
         self.last_failing = next((at for at in looks if is_known and self._holds(is_failing, at)), 0)
-        """The last block after which it was failing."""
+        """The last block after which the instruction was failing."""
 
     def first_failing(self) -> int:
         """The first block after which it was failing."""

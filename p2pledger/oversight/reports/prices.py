@@ -52,7 +52,7 @@ class _Quote:
 
 
 class Prices:
-    """Looks prices up on the day of a reading. The first publisher with a value that is young enough counts."""
+    """Looks up prices on the day of a reading. It uses the first publisher whose value is recent enough."""
 
     def __init__(self, read: Reading, money: bytes, publishers: Sequence[bytes], max_age_days: int) -> None:
         self._read, self._publishers, self._max_age_days = read, publishers, max_age_days
@@ -94,7 +94,7 @@ class Prices:
         return Price(asset, "current" if quote.sources else "par", shown, source), quote.value
 
     def _quotes(self, asset: bytes) -> Iterator[_Quote]:
-        """Yield the ways to an asset's price, the most direct first."""
+        """Yield the possible quotes for an asset's price, the most direct first."""
         if asset in self._monies:
             yield from self._rates(asset)
             return
@@ -141,7 +141,7 @@ class Prices:
                 yield _Quote(value / ONE, fault, (source,))
 
     def _misquoted_book(self, name: str, publisher: bytes, value: Fraction) -> BookRow | None:
-        """Return the publisher's book, if a value is nearer to its quote for many units than to the price of one.
+        """Return the publisher's book if a value looks like that book's quote for many units, rather than a unit price.
 
         The value is not rescaled, since collateral and penalties take it as it is. Other venues' books do not count,
         or a venue could discredit any price.

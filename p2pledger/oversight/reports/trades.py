@@ -139,7 +139,7 @@ def first_settled(
 
 
 class Deal(NamedTuple):
-    """The securities that one party delivers to another, and the payments for them. Both lists have a leg."""
+    """The securities that one party delivers to another, and the payments for them. Neither list is empty."""
 
     way: str
     deliveries: list[LegRow]

@@ -49,7 +49,7 @@ _CURRENCIES: Final = """
 """ISO 4217, with the codes that were withdrawn since MiFIR applies. It has no minor units, such as GBX."""
 
 _Format = tuple[Callable[[str], object], str]
-"""The test of a text, and the words for what it must be."""
+"""A field's format: a test of its text, and a description of the valid values."""
 
 
 def is_person(code: str) -> bool:

@@ -154,7 +154,9 @@ def is_debt(trade: Trade, cfi: str) -> bool | None:
 
 
 def is_listed(venue: str) -> bool:
-    """Whether it is listed, by field 36: XOFF is a listed instrument traded off venue, and XXXX an unlisted one."""
+    """Return whether an instrument is listed, by field 36: XOFF is a listed one traded off venue, and XXXX an unlisted
+    one.
+    """
     return venue not in ("", "XXXX")
 
 

@@ -40,12 +40,12 @@ _WRONG: Final = "this file is not a supplement to a transaction report"
 _NO_FIELDS: Final = ("", "trade", "comment", "comments", "note", "notes", "remark", "remarks")
 _ALWAYS_NEEDED: Final = frozenset({5, 6, 25, 29, 59, 65})
 _PERSONS: Final = (7, 12, 16, 21)
-"""A natural person in one of these needs names and a date of birth in the next fields."""
+"""The fields that may name a natural person, whose names and date of birth must then be in the next fields."""
 _CURRENCY_OF: Final = {38: 39, 51: 52}
 _PRICES: Final = (33, 51)
 """The price fields. They often have three decimals, so 99.125 is not treated as ambiguous."""
 _EXCLUDE: Final = 0
-"""Stands for the column ``exclude`` among the numbers of fields."""
+"""The pseudo field number of the column ``exclude``."""
 _OF_LEDGER: Final = {
     int(found[1]): each.name for each in fields(ReportedTrade) if (found := re.match(r"f(\d+)_", each.name))
 }
@@ -63,9 +63,10 @@ INDICATOR_COLUMNS: Final = tuple(_COLUMNS[number - 1] for number in INDICATORS)
 class Supplement:
     """A firm's additions to a transaction report.
 
-    ``rows``: the values by field number, under the key of their row. ``used``: the keys that have met a trade.
+    ``rows`` maps each row's key to its values by field number. ``used`` has the keys that have matched a trade.
 
-    ``not_debt``: field 2 of the trades whose field 35 was given and left out. ``places``: each row's file and line.
+    ``not_debt`` has field 2 of the trades whose field 35 was given but omitted. ``places`` has each row's file and
+    line.
     """
 
     rows: Mapping[str, Mapping[int, str]]
@@ -110,7 +111,7 @@ class Supplement:
 
     @property
     def unused(self) -> list[str]:
-        """The keys of the rows that have met no trade, such as one that has not settled in the period."""
+        """Return the keys of the rows that matched no trade, for example because it did not settle in the period."""
         return [key for key in self.rows if key and key not in self.used]
 
     def values_for(self, *keys: str) -> dict[int, str]:
@@ -145,7 +146,7 @@ def _standard(number: int, cell: str) -> str:
 
 
 def _resaved(key: str) -> str:
-    """Return a key without what spreadsheets and people change: letter case, spaces and leading zeros."""
+    """Normalise a key against changes by spreadsheets and people: letter case, spaces and leading zeros."""
     return "".join(key.split()).casefold().lstrip("0")
 
 

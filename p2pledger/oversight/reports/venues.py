@@ -29,7 +29,7 @@ from p2pledger.primitives.market.instructions import Origin
 __all__ = ["VenueTimes", "venue_times"]
 
 _LIVE_MS: Final = 60_000
-"""A node that got a block later than this was catching up, and its times say nothing about the venue."""
+"""The delay beyond which a node is taken to have been catching up, so that its times say nothing about the venue."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ __all__ = ["Branch", "Divergence", "DoubleSigner", "HoldingLine", "TradeLine", "
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """The final blocks of one store above the common ones. ``first_block`` names the branch."""
+    """One store's final blocks after the fork. ``first_block`` identifies the branch."""
 
     store: str
     first_block: bytes
@@ -53,7 +53,7 @@ class Branch:
 
 @dataclass(frozen=True, slots=True)
 class DoubleSigner:
-    """A node key, and the two statements that convict it, as a *report* takes them."""
+    """A node key, and the two conflicting signed messages that convict it, in the format of the operation *report*."""
 
     key: bytes
     name: str
@@ -76,7 +76,7 @@ class TradeLine:
 
 @dataclass(frozen=True, slots=True)
 class HoldingLine:
-    """What an account holds of an asset at the end of each branch, free and locked together."""
+    """An account's holding of an asset at the end of each branch, free and locked together."""
 
     account: bytes
     name: str
@@ -86,7 +86,10 @@ class HoldingLine:
 
 @dataclass(frozen=True, slots=True)
 class Divergence:
-    """Both stores have the same blocks up to ``common_height``. Without a fork all else is empty."""
+    """The comparison of two stores, which share their blocks up to ``common_height``.
+
+    Without a fork, the other fields are empty.
+    """
 
     common_height: int
     branches: tuple[Branch, ...] = ()
@@ -103,7 +106,7 @@ class _Side:
     last: Step
     codes: dict[bytes, int]
     statements: dict[tuple[object, ...], list[bytes]]
-    """The signed statements by signer and occasion. Only those under the same key can conflict."""
+    """The signed messages, keyed by signer and occasion. Only messages with the same key can conflict."""
     slots: dict[bytes, tuple[int, int]]
     """The first and last slot in which each stake made a block."""
     books: Books = field(init=False)

@@ -55,7 +55,7 @@ def _recorded(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> F
 def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProof:
     """The proof for one final block: by its own certificate, or by the next one above that is stored.
 
-    InvalidInput where there is none, PeerFault where the store is damaged.
+    Raises InvalidInput if there is no certificate, and PeerFault if the store is damaged.
     """
     if genesis.engine != "simplex":
         raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")

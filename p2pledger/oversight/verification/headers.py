@@ -23,9 +23,10 @@ class BadHeader(PeerFault):
 
 
 def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outcome, block: Block) -> Validators:
-    """Return the validators of a block whose header may follow ``parent``. Else PeerFault names the broken rule.
+    """Check that a header may follow ``parent``, and return the block's validators. Raises PeerFault, naming the broken
+    rule.
 
-    ``outcome`` is the parent's. The codes are a node's (``node/proposals.py``), where it has one for the rule.
+    ``outcome`` is the parent's. Where a node has a code for the rule (``node/proposals.py``), the same code is used.
     """
     header, epochs, is_voted = block.header, Epochs(genesis), genesis.engine == "simplex"
     if genesis.excludes(header):

@@ -101,7 +101,7 @@ def _health_check(directory: Path, folders: list[Path]) -> list[dict[str, Any]]:
 
 
 def _skew_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
-    """Fail for a clock of this directory's nodes, and warn of a peer's."""
+    """Return the clock checks: a failure for a skewed node of this directory, and a warning for a skewed peer."""
     found = []
     for name, health in healths.items():
         if abs(skew_ms := health.clock_skew_ms or 0) >= _NOTABLE_MS:

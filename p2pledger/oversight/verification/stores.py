@@ -27,7 +27,7 @@ _HOLDER: Final = "p2pledger verify"
 
 @dataclass(frozen=True, slots=True)
 class Audit:
-    """What the check of one store found. ``findings`` is empty if all is well. Roots are those after ``height``."""
+    """The result of checking one store. ``findings`` is empty if it is valid. The roots are those after ``height``."""
 
     name: str
     height: int
@@ -38,10 +38,10 @@ class Audit:
     """Ids of the final blocks from ``first_height`` on, to compare stores with each other."""
     first_height: int = 1
     executed_from: int = 1
-    """A pruned store is executed again from its anchor on; ``transactions`` counts from this height."""
+    """The first height that was re-executed, above a pruned store's anchor. ``transactions`` counts from it."""
 
     def differs_at(self, other: Audit) -> int | None:
-        """The lowest height at which both stores have a block, and not the same one."""
+        """Return the lowest height at which the two stores have different blocks, or None."""
         first = max(self.first_height, other.first_height)
         pairs = zip(*(each.block_ids[first - each.first_height :] for each in (self, other)), strict=False)
         return next((height for height, (own, others) in enumerate(pairs, first) if own != others), None)

@@ -71,7 +71,10 @@ def _anchor_step(genesis: Genesis, store: Store) -> Step:
 
 
 def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
-    """All final blocks from height 1 on, or above the anchor of a pruned store. PeerFault names one that is wrong."""
+    """Yield all final blocks from height 1, or from above a pruned store's anchor.
+
+    Raises PeerFault for an invalid one.
+    """
     step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis)
     makers, spec = Makers(genesis, Epochs(genesis)), Chainspec.of(genesis)
     for stored in store.blocks(step.block.height + 1, store.load().height):

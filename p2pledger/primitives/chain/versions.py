@@ -16,7 +16,7 @@ from enum import Enum, unique
 from typing import Final
 
 RULES_VERSIONS: Final = (1, 3, 4, 5, 6)
-"""The rules versions that this program can execute, ascending. Published test vectors use 2 as an unknown version."""
+"""The rules versions that this release can execute, ascending. Published test vectors use 2 as an unknown version."""
 FIRST_RULES: Final = RULES_VERSIONS[0]
 """The rules version of every genesis that names none."""
 NEWEST_RULES: Final = RULES_VERSIONS[-1]

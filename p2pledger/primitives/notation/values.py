@@ -345,7 +345,7 @@ def _instrument(text: str) -> bytes | None:
 def _integer(field: Field, plain: Plain, least: int, most: int) -> int:
     number = plain
     if type(plain) is float and plain.is_integer():
-        number = int(plain)  # some programs write 3 as 3.0
+        number = int(plain)  # some tools write 3 as 3.0
     elif isinstance(plain, str) and len(plain) <= _MOST_DIGITS:
         try:
             whole, _, fraction = plain_number(plain).partition(".")

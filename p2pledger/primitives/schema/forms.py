@@ -642,7 +642,7 @@ class Operation(Formed):
 
     ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
     present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
-    inherited value only serves subclasses in users' programs.
+    inherited value only serves subclasses in users' code.
 
     An operation assigns its further properties in its class. Only ``article`` and ``command`` have no default. Its
     article, its work and the effects of a stop and an expulsion are part of the rules, and fixed once released.

@@ -33,7 +33,7 @@ _TOML_TOKEN: Final = re.compile(
 
 
 def unique_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a JSON object, refusing a repeated name: programs differ in which of the two they take."""
+    """Return a JSON object, refusing a repeated name: parsers differ in which of the two they take."""
     values = dict(pairs)
     if len(values) != len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)

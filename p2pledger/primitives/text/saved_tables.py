@@ -1,4 +1,4 @@
-"""Reads CSV and similar tables from any spreadsheet or program, by column name.
+"""Reads CSV and similar tables from any spreadsheet or other tool, by column name.
 
 Cells are separated by commas, semicolons, tabs or bars, with or without quotes. The header is the first line that names
 all requested columns, in any order, letter case and spacing. Lines above it, other columns and empty rows are ignored.

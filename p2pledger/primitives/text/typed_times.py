@@ -1,6 +1,6 @@
 """Parses typed dates, timestamps, times of day, weekdays and UTC offsets.
 
-Each function takes a text, or a number that a program gives, and a callback. Ambiguous input raises a ValueError that
+Each function takes a text, or a number that a script gives, and a callback. Ambiguous input raises a ValueError that
 names both meanings. The ledger stores these values as numbers, but few users know its units, so ``say`` reports how a
 typed number was read:
 

@@ -4,7 +4,7 @@
         client.send(order)
         report = await client.receive()
 
-A program that must handle each message in a transaction of the store writes its own ``Application`` and calls
+A caller that must handle each message in a transaction of the store writes its own ``Application`` and calls
 ``run_initiator``.
 """
 

@@ -212,7 +212,7 @@ class Spelling:
                 raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
         day = self._day(text, readings, note if note in _FIRST else self._order)
         zone = zone or note * (note not in _FIRST)
-        if not zone or not clock:  # Midnight is how programs write a date.
+        if not zone or not clock:  # Midnight is how spreadsheets write a date.
             return day
         offset = _offset(zone)
         if self._zone is None:

@@ -111,7 +111,7 @@ async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
 
 @same_arguments(import_market)
 def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
-    """``import_market`` for programs without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
+    """``import_market`` for callers without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
     return trio.run(partial(import_market, files, directory, **options))
 
 

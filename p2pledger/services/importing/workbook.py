@@ -290,7 +290,7 @@ def _plain_text(item: Any) -> str | None:
 
 
 def _doubt(element: Any, cell: dict[str, Any], calculation: dict[str, str]) -> str:
-    """Return why a formula's stored result cannot be trusted. Programs that cannot calculate store none, or 0."""
+    """Return why a formula's stored result cannot be trusted. Tools that cannot calculate store none, or 0."""
     if element.find(_FORMULA) is None:
         return ""
     is_absent = cell["value"] is None and (cell["data_type"] == "n" or element.find(_VALUE) is None)

@@ -129,7 +129,7 @@ async def import_package(
 
 @same_arguments(import_package)
 def import_package_sync(path: str | Path, directory: str | Path, **options: Any) -> Report:
-    """``import_package`` for programs without Trio."""
+    """``import_package`` for callers without Trio."""
     return trio.run(partial(import_package, path, directory, **options))
 
 

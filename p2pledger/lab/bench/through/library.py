@@ -1,4 +1,4 @@
-"""One program with one ``Ledger``, which concurrent tasks call with names and decimal amounts."""
+"""One process with one ``Ledger``, which concurrent tasks call with names and decimal amounts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def library(
 
     ledger = await cluster.ledger()
     names = Known(decimals=await all_decimals(ledger.client))
-    await ledger.holdings(cluster.nodes[0])  # The program has started before the window opens.
+    await ledger.holdings(cluster.nodes[0])  # The client has started before the window opens.
 
     def prepare(order: Order) -> Call:
         return partial(_outcome, _method(ledger, order, names, books))

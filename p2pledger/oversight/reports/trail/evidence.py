@@ -29,7 +29,7 @@ Place = tuple[Table, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """A block with the states around it, and changed rows among which are all that concern the subject.
+    """A block, the states before and after it, and changed rows that include all those concerning the subject.
 
     ``causes`` gets the selected rows. It returns the positions of the transactions that touched the subject, and None
     for scheduled tasks. ``receipt`` returns the receipt at a position.

@@ -28,7 +28,10 @@ from p2pledger.primitives.responses.history import ENTRY_KINDS, MovementEntry
 
 
 def is_indexed(past: Past, subject: Subject, after: int) -> bool:
-    """Return whether the index serves this trail. The whole life of a party or an instrument is executed faster."""
+    """Return whether to read this trail from the index.
+
+    For the whole life of a party or an instrument, re-execution is faster.
+    """
     after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
     return past.index.marked_from <= max(after, past.index.base) + 1 and (subject.kind in RECORDS or after > 0)
 

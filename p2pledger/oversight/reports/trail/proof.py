@@ -16,8 +16,8 @@ Proved: each block is final; each value stood in the state; each transaction is 
 valid signatures. A row whose key names the subject is *followed*: each value before must be the last value after, from
 the beginning of the period to its end. So no change of such a row can be left out, unless others cancel it.
 
-Not proved: that no row or transaction is left out altogether, and which transaction or task caused which change
-inside a block. That takes all blocks. The sum finds damage; a forger can write a new one.
+Not proved: that no row or transaction is left out altogether, and which transaction or task caused which change inside
+a block. Proving that takes all blocks. The checksum detects damage, but not forgery.
 """
 
 from __future__ import annotations
@@ -324,7 +324,7 @@ class _Checker:
         self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MOST_ITEMS)))
         self.after = self.height = 0
         self._followed: dict[_Place, tuple[bytes | None, bytes | None]] = {}
-        """The first value before and the last value after."""
+        """For each followed row, its first value before and its last value after."""
 
     def steps(self) -> Iterator[Step]:
         first: Header | None = None

@@ -36,7 +36,7 @@ _MONEY_AMOUNTS: Final = frozenset(
     {"amount", "cash", "owed", "threshold", "minimum_transfer", "called", "net_sum", "value", "due", "paid_in", "paid"}
     | {"daily_limit", "debited"}
 )
-"""In a record that names a ``money``, or whose terms do, these are amounts of it."""
+"""The fields that are amounts of money, in a record that names a ``money`` itself or in its terms."""
 _RATES: Final = frozenset({"rate", "next_rate", "cash_rate", "haircut", "price_tolerance", "price_limit"})
 _BOOK_PRICES: Final = frozenset({"tick", "lowest", "highest", "reference_price"})
 _INTERNAL: Final = frozenset(

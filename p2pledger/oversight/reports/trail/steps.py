@@ -89,7 +89,7 @@ class Authority:
     policy_version: int
     keys: tuple[bytes, ...]
     draft: bytes = b""
-    """The posted draft that it had signed before, in the place of this transaction."""
+    """The posted draft that the account signed earlier, instead of signing this transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ class Step:
     actions: tuple[Action, ...]
     changes: tuple[Change, ...]
     executions: tuple[Execution, ...] = ()
-    """Only in the trail of a contract."""
+    """The contract's executions in this block. Only a contract's trail has any."""
 
 
 def step_of(evidence: Evidence, scope: Reader | None = None, subject: Subject | None = None) -> Step:

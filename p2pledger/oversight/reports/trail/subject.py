@@ -42,7 +42,7 @@ _MAX_NAME: Final = 64
 """The maximum characters of a subject's name, so that it fits the first record of a proof."""
 _MAX_CANDIDATES: Final = 2_000
 _MAX_SUGGESTED: Final = 20_000
-"""References among which the nearest one is looked for."""
+"""The maximum number of references searched for a suggestion."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Subject:
     trade_day: int | None = field(default=None, compare=False)
 
     def within(self, before: Books, after: Books) -> Subject:
-        """Return the subject without the marks that name another trade in a block."""
+        """Return the subject without the identifiers that, in this block, belong to a different trade."""
         if self.trade_day is None:
             return self
         rows = ((mark, after.row(InstructionRow, mark) or before.row(InstructionRow, mark)) for mark in self.marks)
@@ -98,7 +98,7 @@ class Subject:
 
 
 def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
-    """The subject that the first mark names. Of the other marks a party keeps those that are its accounts."""
+    """Return the subject that the first mark identifies. A party also keeps the other marks that are its accounts."""
     first = marks[0]
     if kind == "instrument":
         return Subject(kind, plain_of(first), (first,))
@@ -214,7 +214,7 @@ def _in_state(read: Reading, text: str) -> Iterator[bytes]:
 
 
 def _whole(past: Past, key: bytes, last: int, height: int) -> Subject:
-    """Return an instruction's subject in the last state that has its match and its successors too."""
+    """Return an instruction's subject from the last state that also has its match and its successors."""
     index = past.index
     for at in (last, *sorted({at for _, at, _ in index.marks(key[:8]) if at < last}, reverse=True)):
         with suppress(Refused):

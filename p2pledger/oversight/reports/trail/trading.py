@@ -15,7 +15,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.prices import price_text
 
 _IDENTIFIER: Final = re.compile(b"(?=\xc4\x20(.{32}))", re.DOTALL)
-"""32 bytes in MessagePack."""
+"""Matches a 32-byte string in MessagePack."""
 
 
 def is_order(table: int, key: bytes) -> bool:
