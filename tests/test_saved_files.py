@@ -99,9 +99,7 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
         path.write_bytes(data)
         assert read(path) == meant
     path.write_bytes(text.encode() + "\n# München".encode("cp1252"))
-    with pytest.raises(
-        InvalidInput, match=r"line \d+\): byte FC is not valid UTF-8.* Save it again as a text in UTF-8"
-    ):
+    with pytest.raises(InvalidInput, match=r"line \d+\): byte FC is not valid UTF-8.* Save it again as UTF-8 text"):
         read(path)
 
 

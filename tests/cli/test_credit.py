@@ -41,7 +41,7 @@ def test_a_desk_grants_credit_checks_a_trade_and_sees_it_used(p2pledger: Command
     )
     refused = check("500")
     assert (refused.code, f"no (credit_line): 400.50 {MONEY} available" in refused.data) == (1, True)
-    assert "is not one" in check("1", venue="broker-1").talk
+    assert "is not a venue" in check("1", venue="broker-1").talk
     market("cancel --by CCDC --instruction CREDIT-1")
     market(f"end-limit --by broker-8 --account CCDC --kind credit --asset {MONEY}")
     line = p2pledger("credit", "show", "broker-8", *place).data.splitlines()[-1]

@@ -353,7 +353,7 @@ def test_a_closed_network_tells_the_account_and_the_grantor(world: World) -> Non
     assert (ask("sse", BOB, ALICE), ask("bob", BOB)) == ((5, 0), (5,))
     with pytest.raises(NotEntitled):
         ask("alice", ALICE, BOB)
-    with pytest.raises(NoView, match="not one"):
+    with pytest.raises(NoView, match="is not a venue"):
         ask("alice", BOB, venue=ALICE)
     with pytest.raises(PeerFault):
         ask("sse", *[BOB] * 257)

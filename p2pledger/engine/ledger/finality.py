@@ -209,7 +209,7 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
     known = trusted_hash(trusted)
     if known is None and not all(map(genesis.vouches_for, genesis.restarts)):
         # Anybody can append a restart, and the forged genesis keeps the name and the start of the hash of the true one.
-        what = f"the {kind} depends on a network restart that too few founding validators have signed"
+        what = f"the {kind} depends on a network restart that too few founders have signed"
         raise PeerFault(what, hint="Pass the hash of the genesis that you trust", code="wrong_genesis")
     if known is None or known == genesis.hash:
         return genesis

@@ -41,7 +41,7 @@ _QUOTES: Final = str.maketrans("\u201c\u201d\u201e\u2018\u2019", '"""\'\'')
 _MARKS_OF_SYNTAX: Final = " \"'=,:[]{}.#"
 _BEGINNING: Final = 4_096
 """The number of bytes that are examined to detect UTF-16 without a byte-order mark."""
-_SAVE_AS_UTF8: Final = "Save it again as a text in UTF-8; a spreadsheet calls that 'CSV UTF-8'"
+_SAVE_AS_UTF8: Final = "Save it again as UTF-8 text; a spreadsheet calls that 'CSV UTF-8'"
 
 
 def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:

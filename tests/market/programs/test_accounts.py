@@ -82,7 +82,7 @@ def test_the_account_is_no_side_of_a_trade(world):
 def test_no_other_rule_moves_its_free_units(world):
     program = deploy(with_money(world), DESK, by="icbc")
     world.do(Transfer(account("icbc"), program, BASE_CASH, 500), "icbc")
-    with pytest.raises(Refused, match="only its code"):
+    with pytest.raises(Refused, match="only the program's code"):
         move(world.books, world.place, Movement(BASE_CASH, program, FREE_SPOT, BOB, FREE_SPOT, 1, Cause.OWNER, 0))
     reserves = AuthoriseMoney(account("pboc"), CASH, MoneyKind.BANK, BASE_CASH, program, account("auditor"), 3_600_000)
     world.judged(reserves, "pboc", "icbc")
