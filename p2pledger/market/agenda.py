@@ -141,7 +141,10 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
 
 
 def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> DueDone:
-    """Run the tasks that a stop leaves open, and postpone the others. None runs while the postponed ones return."""
+    """Run the tasks that are allowed during a market-wide stop, and postpone the others.
+
+    None runs while postponed tasks are being requeued.
+    """
     run.open_block()
     budget, is_paused = place.spec.parameters.due_per_block, _is_paused(branch, place)
     spent = budget if is_resuming or is_paused else 0
@@ -169,7 +172,7 @@ def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
 
 
 def awaited_register(before: Books, books: Books, place: BlockContext, item: DueItem) -> bytes | None:
-    """Return the asset whose closed register makes the result of a task void, or None.
+    """Return the asset whose closed register a task must wait for, which voids its result; None if there is none.
 
     ``before`` is the state before the task. Before rules version 6 the asset is not noted, and the result is empty.
     """
@@ -203,7 +206,10 @@ def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
 
 
 class _Run:
-    """The steps of one block that Python executes. ``core_declines``: the compiled core has seen each task first."""
+    """Runs one block's tasks in Python.
+
+    ``core_declines`` means that the compiled core has already declined each of them.
+    """
 
     def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
         self._branch, self._place, self._core_declines = branch, place, core_declines
@@ -297,7 +303,10 @@ class _Run:
         return cost
 
     def _by_rule_alone(self, item: DueItem, books: TaskBooks) -> int:
-        """Repeat a task without the core's runs. Only its rule decides that it fails or waits."""
+        """Repeat a task in Python alone, without the core's bulk runs.
+
+        Only its rule may decide that it fails or waits.
+        """
         books.undo_runs()
         return self.task(item, in_bulk=False)
 
@@ -311,7 +320,7 @@ class _Run:
 
 
 def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
-    """Close the register of a parked record date. If that meets the same fault, the register stays open."""
+    """Close the register of a parked record date. If closing it faults too, the register stays open."""
     mark = books.mark()
     with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)

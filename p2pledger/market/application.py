@@ -46,7 +46,7 @@ _READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
-"""Tasks that retry while money is missing and take no account of outages. They run with the next block."""
+"""The tasks that retry while money is missing, regardless of outages. They run with the next block."""
 _MAX_SCANNED: Final = 64
 
 

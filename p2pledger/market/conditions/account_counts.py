@@ -1,7 +1,7 @@
 """Counts a party's accounts for its limits, from which finished programs are exempt.
 
 A finished program's account stays its deployer's, because units can still arrive there. Once the party has many
-accounts, such programs are listed apart. The rules that read all live accounts at each movement then stay bounded.
+accounts, such programs are listed separately. The rules that read all live accounts at each movement then stay bounded.
 """
 
 from __future__ import annotations
@@ -16,7 +16,10 @@ from p2pledger.primitives.chain.versions import Gate
 
 
 def count_accounts(books: Books, place: BlockContext, party: bytes) -> int:
-    """Return the number of a party's live accounts. If a limit is near, list its finished programs apart first."""
+    """Return the number of a party's live accounts.
+
+    Near a limit, first move its finished programs to their separate list.
+    """
     accounts = list(live_accounts_of(books, party))
     if len(accounts) < MAX_ACCOUNTS_TOGETHER or not place.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):
         return len(accounts)

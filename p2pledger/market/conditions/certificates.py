@@ -1,4 +1,4 @@
-"""Share certificates, the journal of their company, and the guards that keep both true to the holdings.
+"""Share certificates, the journal of their company, and the guards that keep both consistent with the holdings.
 
 Every change of a cap table is an *event* (``primitives/market/cap_table_events.py``). One function applies each kind to
 the rows, and ``append`` numbers it in the company's journal. The same functions serve the ledger's own business, an
@@ -39,7 +39,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _SERIAL: Final = re.compile(r"[0-9]+\Z")
 _CERTIFIED_BY_RULE: Final = frozenset({ExerciseOptions.code, IssueImported.code})
-"""The operations that create shares whose certificates exist already."""
+"""The operations whose rules issue the certificates for their new shares themselves."""
 _NOTES: Final = {
     Cause.ORDER: "regulatory order",
     Cause.ARRIVAL: "from another register",
@@ -52,7 +52,7 @@ class CompanyRow(PartRow):
     """A company, by its issuer's account. It is *live* from its first entry that was not imported, and then imports no
     more history.
 
-    ``serial``: the highest number in a certificate's label. ``digest``: of the ``imported`` entries.
+    ``serial`` is the highest number in a certificate's label, and ``digest`` the hash of the ``imported`` entries.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -71,7 +71,7 @@ class CompanyRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClassRow(PartRow):
-    """Keyed by asset: the terms, and the sums of its ``HolderRow`` rows.
+    """A share class, keyed by asset: its terms, and the sums of its ``HolderRow`` rows.
 
     ``max_grant`` and ``max_price`` bound those of its grants, so that a split can be checked without reading them.
     ``cursor``: the last holding that the first certification has reached, while ``is_certifying``.
@@ -194,8 +194,10 @@ class GrantOfClass(PartRow):
 
 
 def entry_key(company: bytes, number: int) -> bytes:
-    """Return a journal entry's key. The last byte keeps the number's trailing zeros in the name by which the index
-    finds a retired row.
+    """Return a journal entry's key.
+
+    The key ends with a marker byte, so that the number's trailing zeros survive in the name under which the index finds
+    a retired row.
     """
     return EntryRow.key(company, number.to_bytes(8, "big"), b"\1")
 

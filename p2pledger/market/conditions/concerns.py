@@ -1,8 +1,9 @@
-"""The flags that keep a movement from the core, and whether an account's orders and debts concern an asset.
+"""The flags that exclude a movement from the core's bulk path, and whether an account's orders and debts affect an
+asset.
 
-The flags ORDERED and INDEBTED say only that some asset of an account is concerned. For every other asset their guards
-neither refuse nor write, so the core moves it. From rules version 6 on, surcharges depend on the answer, and the core
-must give the same one (``native/market/concerns.c``).
+The flags ORDERED and INDEBTED say only that some asset of the account is affected. For its other assets the guards
+neither refuse nor write, so the core can move those. From rules version 6 on, surcharges depend on this test, so the
+core must give the same result (``native/market/concerns.c``).
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ _INDEBTED: Final = int(AccountFlag.INDEBTED)
 BY_ASSET: Final = _ORDERED | _INDEBTED
 RULED_ACCOUNT: Final = BY_ASSET | int(AccountFlag.OMNIBUS | AccountFlag.TRUST_LIMITED)
 RULED_ASSET: Final = int(AssetFlag.HOLDERS | AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
-"""The flags under which the core still moves units."""
+"""The asset flags with which the core can still move units."""
 WATCHED_ASSET: Final = int(AssetFlag.CLOSED | AssetFlag.RESTRICTED | AssetFlag.CERTIFICATED)
-"""The flags under which the core does not even enter an instruction."""
+"""The asset flags with which the core does not even enter an instruction."""
 
 
 def account_flags(books: Books, *accounts: bytes) -> int:
@@ -40,9 +41,9 @@ def asset_flags(books: Books, asset: bytes) -> int:
 
 
 def is_concerned(books: Books, flags: int, asset: bytes, *accounts: bytes) -> bool:
-    """Return whether orders or debts take part in a movement between these accounts.
+    """Return whether regulatory orders or debts affect a movement between these accounts.
 
-    ``flags`` has those of all of them: a guard that one account brings in acts on both sides.
+    ``flags`` is the union of their flags, since a guard that one account triggers checks both sides.
     """
     if flags & _ORDERED and any(_is_ordered(books, asset, account) for account in accounts):
         return True

@@ -111,7 +111,10 @@ class ActionRow(PartRow):
     paid: int = 0
     ended_ms: int = 0
     paid_to: bytes = b""
-    """The account up to which all holders are paid. Within an omnibus account, both cursors also name the customer."""
+    """The account up to which all holders are paid.
+
+    Inside an omnibus account, this and ``recorded_to`` also name the customer.
+    """
     is_drawn: Annotated[bool, since(4)] = False
     """Whether the ledger draws missing funding from the issuer's free money."""
     total: Annotated[bytes, since(5)] = b""
@@ -121,7 +124,7 @@ class ActionRow(PartRow):
 
     @property
     def is_for_vote(self) -> bool:
-        """Whether it only records the holders of a vote (``VoteRecord``), and so has no payment time."""
+        """Whether the action only records the holders for a vote (``VoteRecord``), and so has no payment time."""
         return not self.pay_ms
 
     @property
@@ -190,10 +193,11 @@ class Entitled(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClaimDays(PartRow):
-    """Keyed by an asset with open corporate actions: which trades may bring market claims if they settle now.
+    """Keyed by an asset with open corporate actions: the dates of trades that may give rise to market claims if they
+    settle now.
 
-    Those due before ``due_before``, those made before ``made_before``, and those made from ``made_from`` on. The core
-    reads it (``native/market/settlement.c``).
+    These are the trades due before ``due_before``, made before ``made_before``, or made from ``made_from`` on. The core
+    reads this row (``native/market/settlement.c``).
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -235,9 +239,10 @@ class ClosedActions(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Resumed(PartRow):
-    """A single row: the search through the actions of earlier rules versions has begun, and read up to ``after``.
+    """The progress of the migration of actions from earlier rules versions: a single row, with the cursor ``after``.
 
-    Underfunded ones have no scheduled task that would end their grace period, and closed ones no ``ClosedActions``.
+    Among those actions, underfunded ones lack the task that ends their grace period, and closed ones lack
+    ``ClosedActions``.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -250,7 +255,7 @@ class Resumed(PartRow):
 class VoteRecord(PartRow):
     """Marks an ``ActionRow`` that records an asset's holders for a vote, from the end of the record date on.
 
-    Such an action has no ``OpenAction`` and no ``ActionOf``, so claims, repo income and views never meet it. Its
+    Such an action has no ``OpenAction`` and no ``ActionOf``, so claims, repo income and views never see it. Its
     identifier is 16 bytes of the vote's, then the asset. ``features/ballots/lifecycle.py`` creates and deletes it.
     """
 
@@ -296,7 +301,7 @@ def require_action(books: Books, identifier: bytes, *, or_for_vote: bool = False
 
 
 def needs_of_action(books: Books, identifier: bytes) -> Iterator[Need]:
-    """Yield the need that keeps a corporate action in the state, if there is one with this identifier."""
+    """Yield the ``Need`` that keeps a corporate action from retiring, if an action with this identifier exists."""
     if (row := books.row(ActionRow, ActionRow.key(identifier))) is not None:
         yield Need(row.terms.asset, row.terms.record_day)
 

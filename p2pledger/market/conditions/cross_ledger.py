@@ -30,7 +30,10 @@ class LinkStatus(IntEnum):
 
 
 class TradeStatus(IntEnum):
-    """The status of a trade across ledgers. SETTLING and RETURNING are decided: a task will move the units."""
+    """The status of a trade across ledgers.
+
+    In SETTLING and RETURNING the outcome is decided, and a task will move the units.
+    """
 
     EARMARKED = 0
     SETTLING = 1
@@ -96,8 +99,8 @@ class LedgerLink(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ForeignSet(PartRow):
-    """A foreign ledger's validators from an epoch on, by ledger and epoch (8 bytes), and when their successors were
-    proved.
+    """A foreign ledger's validator set, keyed by ledger and first epoch (8 bytes), with the time at which its successor
+    was proved.
     """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
@@ -169,7 +172,7 @@ class CrossTradeRow(PartRow):
 
     @property
     def awaited(self) -> list[bytes]:
-        """The ledgers whose votes can still decide it."""
+        """The ledgers whose votes can still decide the trade."""
         votes = zip(self.parts, self.votes, strict=True)
         return [part.ledger for part, vote in votes if not vote] if self.status is TradeStatus.EARMARKED else []
 
@@ -210,7 +213,10 @@ class Usage(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Refusal(PartRow):
-    """Keyed by a trade: who refused it and when. ``party`` is charged for it, or is empty if it came with a proof."""
+    """Keyed by a trade: who refused it and when.
+
+    ``party`` is charged for the refusal, and is empty if that came with a proof.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 9

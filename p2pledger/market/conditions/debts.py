@@ -36,13 +36,14 @@ DOMAIN: Final = 132
 
 @dataclass(frozen=True, slots=True)
 class Collection(PartRow):
-    """The queue of one debtor in one asset, under ``collection_id``. It exists while the queue has an obligation.
+    """The queue of one debtor's obligations in one asset, under ``collection_id``. It exists while the queue has an
+    obligation.
 
     ``due_ms`` is the time of its task. ``rounds`` counts the passes over the queue since it was last woken, and
     ``after`` is the last key that an unfinished pass has read. ``income`` is the sum of its debts with the cause
-    INCOME. ``distribution`` has the money, the total and the served part of their pro-rata payment in this pass. The
-    next one that pays only a part waits until ``share_from_ms``. Sums are big-endian. ``held`` counts its
-    obligations with the cause HELD, which need no free units.
+    INCOME. ``distribution`` has the available money, the total owed and the part served so far in this pass's pro-rata
+    payment of those debts. The next partial payment waits until ``share_from_ms``. Sums are big-endian. ``held`` counts
+    its obligations with the cause HELD, which need no free units.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -65,7 +66,8 @@ class Collection(PartRow):
 class Payable(PartRow):
     """Keyed by a debtor and an asset: the sum of its due debts to other parties (big-endian).
 
-    ``reserved`` is the number of its free units that these debts may claim, including those that an order holds.
+    ``reserved`` is the number of its free units that these debts may claim, including those that a regulatory order
+    holds.
     """
 
     table: ClassVar[Table] = Table.OBLIGATIONS
@@ -80,7 +82,10 @@ def collection_id(debtor: bytes, asset: bytes) -> bytes:
 
 
 def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None:
-    """Have an account's debts in an asset collected now, if it has any. A task in a backlog keeps its position."""
+    """Schedule the collection of an account's debts in an asset now, if it has any.
+
+    A task that is already overdue keeps its position.
+    """
     reference = collection_id(debtor, asset)
     queue = books.row(Collection, Collection.key(reference))
     if queue is not None:
@@ -111,7 +116,10 @@ def unreserved(books: Books, place: BlockContext, account: bytes, asset: bytes) 
 
 
 def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
-    """Change a debtor's reserved units, within its free ones less ``exempt``. No ``change`` reserves all."""
+    """Change a debtor's reserved units, up to its free units less ``exempt``.
+
+    Without ``change``, reserve all of those.
+    """
     key = Payable.key(account, asset)
     if (row := books.row(Payable, key)) is not None:
         units = books.holding(asset, account).free - exempt
@@ -121,7 +129,10 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
 
 
 def reserve_returned(books: Books, place: BlockContext, told: Iterable[object]) -> None:
-    """After an operation or a task: reserve the units that it has returned to debtors, and has not used itself."""
+    """Reserve the units that an operation or task has returned to debtors and not used itself.
+
+    Call it when that ends.
+    """
     if place.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
         for item in told:
             if isinstance(item, Movement) and item.target and item.target == item.source:

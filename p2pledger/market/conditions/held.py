@@ -46,7 +46,7 @@ __all__ = ["Held", "holds_on"]
 
 MAX_SPOTS: Final = 256
 UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
-"""Stands for the locks and encumbrances beyond the limit, except the paid-in and pledged units."""
+"""A pseudo-spot for the locks and encumbrances beyond ``MAX_SPOTS``, except the paid-in and pledged units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +60,13 @@ class Held:
 
     @property
     def stay(self) -> bool:
-        """Whether they may leave the spot only for the owner's free units."""
+        """Whether the held units may leave their spot only to become the owner's free units."""
         return self.outcome is Outcome.EFFECTIVE_NOW
 
 
 @dataclass(frozen=True, slots=True)
 class _Hold:
-    """A quantity that an order wants held, over these accounts."""
+    """A quantity that a regulatory order must hold across these accounts."""
 
     identifier: bytes
     order: OrderRow
@@ -81,7 +81,10 @@ class _Hold:
 
 
 class _Spots:
-    """The spots of an asset's holdings, read when an order first goes beyond the free units: most orders end there."""
+    """The spots of an asset's holdings.
+
+    They are read only when an order needs more than the free units, which is rare.
+    """
 
     def __init__(self, books: Books, asset: bytes, limit: int | None, asked: tuple[bytes, Spot] | None) -> None:
         self._books, self._asset, self._limit, self._asked = books, asset, limit, asked
@@ -158,7 +161,7 @@ def parts_to_hold(
 ) -> dict[bytes, int]:
     """Split a new order's quantity among accounts: bucket by bucket, first units that no order holds, then the others.
 
-    Units that are held already count too, for the day on which the earlier order is lifted.
+    Units that are already held count too, since the earlier order may be lifted.
     """
     spots, held = _Spots(books, asset, _spot_limit(place), None), Counter[tuple[bytes, Spot]]()
     for account, item in _serve(books, place, asset, accounts, spots, None):
@@ -191,7 +194,10 @@ def _serve(
     spots: _Spots,
     asked: tuple[bytes, Spot] | None,
 ) -> list[tuple[bytes, Held]]:
-    """Serve the orders over accounts of one party. Return the holds with their accounts; if ``asked``, only those."""
+    """Apply the regulatory orders over one party's accounts in sequence, and return the holds with their accounts.
+
+    With ``asked``, return only the holds on that account and spot.
+    """
     over = list(rows_over(books, asset, accounts[0]))
     if len(accounts) == 1 and not any(row.holds or row.all_hold for _, _, _, row in over):
         return []
@@ -224,7 +230,7 @@ def _serve(
         return part
 
     def list_unread(hold: _Hold, each: bytes, bucket: Bucket, wanted: int, outcome: Outcome) -> None:
-        """List the units that an order may stop in unread spots. They cover no part of its quantity."""
+        """List the units that an order may block in unread spots. They do not count towards its quantity."""
         first = next((found for found in hold.order.buckets if found is not Bucket.FREE), None)
         for spot, amount in spots.unread.get(each, {}).items():
             part = min(wanted, amount - taken.get((each, spot), 0))

@@ -16,10 +16,11 @@ A locked instruction must settle regardless of other activity. Its deliveries ar
 promised units and prospective holders count toward the limits for everyone else. Settlement fulfils the promise without
 further validation; any other outcome withdraws it.
 
-Nobody chooses the *outturns* of a reorganisation. They reach every holder whatever their holder rules, and from rules
-version 6 on also every party that had a claim on the old units (``Movement.is_outturn``). That does not hold if a trade
-or a contract merely promised them, because anybody can promise any number. It meets all rules of a *successor*, which
-has replaced its units. An outturn that comes with the agreed units, as in a spin-off, meets the limit on a share.
+The *outturns* of a reorganisation are involuntary, so they reach every holder regardless of holder rules, and from
+rules version 6 on also every party that had a claim on the old units (``Movement.is_outturn``). That does not hold if a
+trade or a contract merely promised them, because anybody can promise any number. Such a delivery must satisfy all rules
+of a *successor* asset that has replaced its units. An outturn that accompanies the agreed units, as in a spin-off, must
+satisfy the limit on a holder's share.
 
 From rules version 5 on, scheduled tasks finish the two changes that touch many sums. Flags keep the core out meanwhile.
 
@@ -162,7 +163,7 @@ def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0
 
 
 def change_for(books: Books, asset: bytes, account: bytes, by: int, promised: int = 0, customer: bytes = b"") -> None:
-    """As ``change``, for the holder of an account's units, or of a customer's share in it."""
+    """Like ``change``, for the holder of an account's units, or of a customer's share in it."""
     row, house = books.account(account), holder_of(books, account)
     if row is not None and row.flags & AccountFlag.MERGING.value:
         _merge(books, asset, account)
@@ -240,7 +241,8 @@ def judge(
 
     ``giver`` is the delivering holder, which may cease to be a holder; None if the units are created or arrive from
     another register. The asset's issuer may always acquire, and so may a holder that delivers to itself or is owed an
-    outturn. An outturn that ``is_unbacked`` by old units must still keep to the limit on a holder's share.
+    outturn. With ``is_unbacked``, an outturn has no old units behind it, and must still respect the limit on a holder's
+    share.
     """
     rules = books.row(HolderRules, asset)
     if rules is None or giver == holder:
@@ -286,7 +288,10 @@ def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer:
 
 
 def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
-    """Return whether a holder would be a new one under a limit on their number. Refuse it if ``others`` fill that."""
+    """Return whether a holder would be new, under a limit on the number of holders.
+
+    Refuse it if ``others`` already fill the limit.
+    """
     rules = books.row(HolderRules, asset)
     if rules is None or not rules.most_holders or sum_of(books, asset, holder) != _NOTHING:
         return False

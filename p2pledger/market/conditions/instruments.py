@@ -137,7 +137,7 @@ def split_factor(books: Books, asset: bytes, before_ms: int = U64_MAX) -> Fracti
 
 
 def inherit_units(books: Books, asset: bytes) -> None:
-    """Give a new register the splits and spin-offs of its security so far, because it counts today's units.
+    """Copy a security's past splits and spin-offs to a new register, because that register counts today's units.
 
     If the issuer's other registers disagree, the one with the most of them has today's units.
     """

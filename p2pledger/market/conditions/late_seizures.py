@@ -1,9 +1,9 @@
 """A seizure in a closed register takes its units at once, and leaves earlier record dates to the former holder.
 
-A record date that is held ends later than the seizure, although it is dated before it. So the ledger notes what an
-order takes while a register is closed. The notes follow the units through the reorganisations that come first. A record
-date up to the order's time then counts these units for the former holder, for income and for votes. The outturns of a
-spin-off up to that time are passed back to it (``features/corporate_actions/positions.py``).
+A record date that waits for a closed register is processed after the seizure, although it is dated before it. So the
+ledger notes what an order takes while a register is closed. The notes follow the units through the reorganisations that
+come first. A record date up to the order's time then counts these units for the former holder, for income and for
+votes. The outturns of a spin-off up to that time are passed back to it (``features/corporate_actions/positions.py``).
 """
 
 from __future__ import annotations
@@ -39,7 +39,9 @@ CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reop
 
 @dataclass(frozen=True, slots=True)
 class Seized(Formed):
-    """A note of the units that an order took from an account, or a customer's share in it, for the target itself."""
+    """A note of the units that a regulatory order moved to its target, from an account or from a customer's share in
+    it.
+    """
 
     order_ms: int
     account: bytes
@@ -65,7 +67,7 @@ def seizures_in(books: Books, asset: bytes) -> tuple[Seized, ...]:
 
 
 def note_seized(books: Books, place: BlockContext, asset: bytes, seized: Iterable[Seized]) -> None:
-    """Note the units of orders that are not older than the closure of their register."""
+    """Note the units seized by orders that were issued at or after the closure of their register."""
     closure = books.row(Closure, Closure.key(asset)) if place.has(Gate.EVENTS_IN_DATE_ORDER) else None
     if closure and (late := [each for each in seized if each.units and each.order_ms >= closure.record_ms]):
         sums = Counter[Seized]()  # An order that catches later credits may take many.
@@ -95,7 +97,8 @@ def is_record_date_held(books: Books, time_ms: int) -> bool:
 
 
 def record_former_holders(books: Books, identifier: bytes, row: ActionRow) -> ActionRow:
-    """Record both sides of the seizures since a record date that ends now. Return the action for the caller to store.
+    """Record the former holders and the targets of the seizures made since a record date that is being processed now.
+    Return the action for the caller to store.
 
     No more units count for a former holder than the target still has, so the total stays the supply.
     """

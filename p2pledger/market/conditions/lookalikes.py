@@ -33,7 +33,7 @@ class Lookalike(TableRow):
     """LOOKALIKES: the first name registered with a confusable skeleton, and its owner: an instrument (12 bytes) or a
     party (32 bytes).
 
-    ``uses`` counts the registers in which the instrument bears it.
+    ``uses`` counts the registers in which the instrument has that name.
     """
 
     table: ClassVar[Table] = Table.LOOKALIKES

@@ -43,8 +43,10 @@ _CYCLE: Final = b"netting cycle".ljust(16, b"\0")
 
 @dataclass(frozen=True, slots=True)
 class MarketRow(PartRow):
-    """Keyed by the key of its calendar: the fields of ``set_netting``, the version of these ``terms``, the number of
-    its newest ``cycle``, and how many ``members`` it has.
+    """A market's netting terms, keyed by its calendar's key.
+
+    It has the fields of ``set_netting``, the version of these ``terms``, the number of the newest ``cycle``, and the
+    number of ``members``.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -64,7 +66,7 @@ class MarketRow(PartRow):
 
     @property
     def id(self) -> bytes:
-        """The 16 bytes with which the keys of its rows begin."""
+        """The market's 16-byte identifier, with which the keys of its rows begin."""
         return calendar_key(self.name)
 
     @property
@@ -118,7 +120,10 @@ def has_defaulted(books: Books, market: MarketRow, account: bytes) -> bool:
 
 
 def market_key_of(reference: bytes) -> bytes:
-    """Return the key of the market that owns a spot with this reference. Any other reference gives an unused key."""
+    """Return the key of the market whose pay-in spot has this reference.
+
+    For any other reference, the key has no row.
+    """
     return MarketRow.key(reference[:16] if reference[16:] in (_COVER, _CYCLE) else reference)
 
 

@@ -70,7 +70,9 @@ class RecoveredRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SuccessorRow(PartRow):
-    """Keyed by expelled member: the party that has its functions now, and the registers whose first keeper it was."""
+    """Keyed by an expelled member: the party that has taken over its functions, and the registers that it originally
+    kept.
+    """
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 165

@@ -61,7 +61,7 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _SLOTS: Final = 16
-"""The number of time slots within an attestation's maximum age, in which later payments are tracked."""
+"""The number of time slots into which an attestation's maximum age is divided, to track later payments."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,10 @@ EVERY_SUBJECT: Final = b""
 
 @dataclass(frozen=True, slots=True)
 class Need(Formed):
-    """Records of a subject are needed from this day on. The subject is an asset, a publisher, or a name's digest."""
+    """The first day from which a subject's records are needed.
+
+    The subject is an asset, a publisher, or a name's digest.
+    """
 
     subject: bytes
     day: int
@@ -43,7 +46,7 @@ class Needed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class FirstKept(PartRow):
-    """Keyed by a series of daily records: the days before this one have retired, and cannot be stated again."""
+    """Keyed by a series of daily records: its first kept day. Earlier days have retired, and cannot be stated again."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 72
@@ -68,6 +71,6 @@ def first_kept_day(books: Books, series: bytes) -> int:
 
 
 def keep_from(books: Books, series: bytes, day: int) -> None:
-    """Record that the days of a series before this one retire."""
+    """Record that a series' days before ``day`` retire."""
     if day > first_kept_day(books, series):
         books.put(FirstKept, FirstKept.key(series), FirstKept(day))

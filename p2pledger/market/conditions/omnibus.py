@@ -48,7 +48,7 @@ HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
 class Seizing(PartRow):
     """An unfinished seizure, by ``seizing_id``: an order takes ``loss`` from shares that summed to ``total``.
 
-    The customers up to ``after`` had shares of ``seen``, and have lost ``taken``.
+    The customers up to the cursor ``after`` are done. Their shares summed to ``seen``, and they have lost ``taken``.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -169,7 +169,9 @@ class OmnibusGuard:
 def require_unordered(
     books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
-    """Refuse with ``order_stops`` if an order covers the source, or leaves too few unheld units in the account."""
+    """Refuse with ``order_stops`` if a regulatory order covers the source, or leaves too few unheld units in the
+    account.
+    """
     require_no_seizure(books, account, asset)
     if source:
         for identifier in orders.orders_over(books, asset, source):

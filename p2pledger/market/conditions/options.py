@@ -27,7 +27,7 @@ _MAX_FORECAST: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class GrantRow(PartRow):
-    """Keyed by ``grant_id``: the terms as granted, and the price and quantities after all splits.
+    """An option grant, keyed by ``grant_id``: the terms as granted, and the price and quantities after all splits.
 
     ``share``: the smallest units of one share. ``events``: the conditions that were recorded, with their days.
     ``grace_day``: the last day of exercise, if a stop or a reorganisation has moved it. Nothing vests meanwhile.
@@ -110,7 +110,7 @@ def assumed_in(books: Books, change: Change, company: bytes) -> Term | None:
 
 
 def vested_at_merger(books: Books, change: Change, row: GrantRow) -> int:
-    """Return the options that can be exercised at the end of the record date, and have not expired with it."""
+    """Return the options that can be exercised at the end of a merger's record date, and do not expire on that date."""
     record_ms = require_action(books, change.id).record_ms
     return 0 if 0 < row.expiry_ms <= record_ms else row.exercisable((record_ms - 1) // DAY_MS)
 

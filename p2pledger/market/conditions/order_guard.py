@@ -92,7 +92,10 @@ def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) 
 
 
 def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> None:
-    """Refuse encumbered units that an order holds or waits for. A prior right must not be a way around the order."""
+    """Refuse to use encumbered units that a regulatory order holds or waits for.
+
+    A prior right must not bypass the order.
+    """
     for held in holds_on(books, place, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_of(held.order))
     for identifier, _, _, over in attachments_of(books, place, account, asset):
@@ -163,7 +166,9 @@ def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, accoun
 
 
 def catchable(books: Books, place: BlockContext, asset: bytes, account: bytes) -> int:
-    """Return the free units that an order can take without touching a customer's share. New units are among them."""
+    """Return the free units that an order can take without touching a customer's share, including
+    newly arrived ones.
+    """
     free = books.holding(asset, account).free
     return max(0, free - allocated(books, account, asset)) if place.has(Gate.PAGED_SEIZURES) else free
 

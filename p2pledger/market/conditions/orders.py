@@ -102,7 +102,7 @@ class Effect:
 
 @dataclass(frozen=True, slots=True)
 class AppealRow:
-    """An appeal: by whom, on which document, when."""
+    """An appeal against a regulatory order: the appellant, the document and the time."""
 
     party: bytes
     document: bytes
@@ -151,12 +151,12 @@ class OrderRow(TableRow):
 
     @property
     def buckets(self) -> tuple[Bucket, ...]:
-        """The buckets that it reaches, in the order in which it consumes them."""
+        """The buckets that the order reaches, in the sequence in which it consumes them."""
         return self.consumes or tuple(Bucket)
 
     @property
     def takes(self) -> bool:
-        """Whether it seizes units for a target: a clawback or a forced transfer."""
+        """Whether the order seizes units for a target, as a clawback or a forced transfer does."""
         return self.power in (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
     def seized(self, account: bytes, target: bytes, units: int, customer: bytes = b"") -> Seized:
@@ -168,7 +168,9 @@ class OrderRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """Units in a spot that an order waits for: ``amount`` of the ``reserved`` ones that were there at its issue."""
+    """Encumbered units that a regulatory order waits for: ``amount`` of the ``reserved`` units in a spot when it was
+    issued.
+    """
 
     spot: Spot
     amount: int
@@ -201,12 +203,12 @@ class OrderOver:
 
     @property
     def reaches_account(self) -> bool:
-        """Whether it has an effect on the subject as a single account."""
+        """Whether the order affects the subject as a single account."""
         return bool(self.holds or self.takes or self.attached)
 
     @property
     def reaches_all(self) -> bool:
-        """Whether it has an effect on all accounts of the subject."""
+        """Whether the order affects all accounts of the subject."""
         return bool(self.all_hold or self.all_take)
 
     def encode(self) -> bytes:
@@ -226,7 +228,8 @@ class OrderOver:
 class NativeFreeze(PartRow):
     """Marks a party or account under a freeze of all its assets, until that ends. Only pos and dpos have these rows.
 
-    They spare ``pay`` and ``stake`` the rows of ORDERS_OVER, which may be thousands, or lie under other accounts.
+    They save ``pay`` and ``stake`` from reading ORDERS_OVER, whose rows may number thousands, or be keyed by other
+    accounts.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -258,7 +261,10 @@ def spots_of(books: Books, asset: bytes, account: bytes) -> list[tuple[Spot, int
 
 
 def accounts_under(books: Books, party: bytes) -> list[bytes]:
-    """Return a party's live accounts. Refuse with ``order_too_wide`` if they are more than one order can reach."""
+    """Return a party's live accounts.
+
+    Refuse with ``order_too_wide`` if there are more than one regulatory order can cover.
+    """
     accounts = []
     for account in live_accounts_of(books, party):
         accounts.append(account)
@@ -408,7 +414,9 @@ def refresh_account(books: Books, account: bytes) -> None:
 
 
 def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
-    """Refuse a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts while an order holds one quantity over them."""
+    """Refuse to give a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts while a regulatory order holds one quantity
+    across them.
+    """
     if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
         for key, row in books.rows(OrderOver, party):
             if 0 < row.all_hold < EVERYTHING:
@@ -426,7 +434,10 @@ def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) ->
 def taking(
     books: Books, place: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:
-    """Yield the movement of free units to the order's target. Units that would take it to 2^64 or more stay."""
+    """Yield the movement of free units to the order's target.
+
+    Units that would raise its holding to 2^64 or more are not moved.
+    """
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:
         note_seized(books, place, asset, [order.seized(account, order.target, amount)])

@@ -40,7 +40,7 @@ __all__ = [
 MOST_ACCOUNTS: Final = 4_096
 """The limit on a party's accounts. An order over a party reaches this many, so no party can evade it with more."""
 SUPERVISORY_ROLES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
-"""The roles that can be ended at once. Open trades and customers' accounts depend on the other roles."""
+"""The roles that can be revoked at once. Open trades and customers' accounts depend on the other roles."""
 _VOTED_POWERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("voted_powers"))
 
 

@@ -141,7 +141,9 @@ _FLAGGING: Final = Flagging.key()
 
 @dataclass(frozen=True, slots=True)
 class Weighed:
-    """A permission whose scope covers the operation, and why it does not concern the actor (empty: it does)."""
+    """A permission whose scope covers the operation, and the reason why it does not apply to the actor; empty if it
+    applies.
+    """
 
     name: str
     effect: Effect
@@ -297,7 +299,7 @@ def is_permissioned(books: Books, asset: bytes, instrument_class: str | None = N
 
 
 def presumed_flags(books: Books) -> int:
-    """Return the flags that every asset counts as having."""
+    """Return the flags that every asset is presumed to have while the permission flags are being updated."""
     return 0 if books.row(Flagging, _FLAGGING) is None else int(AssetFlag.PERMISSIONED)
 
 

@@ -1,8 +1,8 @@
-"""Confidential pools, as far as guards and other features meet them. Their rules are in ``features/confidential/``.
+"""The rows of confidential pools that guards and other features read. Their rules are in ``features/confidential/``.
 
 A pool's units are the free units of an account that no key controls. So the supply adds up, the pool is a holder of
 record like any other, and no more can leave it than it holds, whatever a proof claims. Its income arrives in the same
-account, and an ``Income`` row says what for.
+account, and an ``Income`` row records its cause.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ def is_emptied(pool: Pool) -> bool:
 
 
 def store_pool(books: Books, place: BlockContext, asset: bytes, pool: Pool) -> None:
-    """Write a pool, and have it closed if it is emptied."""
+    """Write a pool, and schedule its closure if it is emptied."""
     put_pool(books, asset, pool)
     if is_emptied(pool):
         schedule(books, place.time_ms, DueKind.CLEAR_POOL, pool_account(asset))
@@ -158,7 +158,7 @@ def require_no_pool_income(books: Books, what: str) -> None:
 
 
 def require_no_pool_account(books: Books, *accounts: bytes) -> None:
-    """Refuse a pool's account with ``pool_account``. One that does not exist passes, as it does under earlier rules."""
+    """Refuse a pool's account with ``pool_account``. An account that does not exist passes, as under earlier rules."""
     if any(pooled_asset(each) and books.account(each) for each in accounts):
         raise Refused(Reason.POOL_ACCOUNT)
 
@@ -174,7 +174,7 @@ def add_income(
 
 
 def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes, amount: int) -> None:
-    """Add to the income whose shares only the keeper knows. It is still in the pool's account."""
+    """Add to a pool's income whose allocation only the keeper knows. The money stays in the pool's account."""
     add_income(books, place, asset, collected_id(money), money, amount, 0)
 
 

@@ -89,7 +89,7 @@ def posting_of(books: Books, identifier: bytes) -> PostingRow | None:
 
 
 def listed_posting(books: Books, identifier: bytes) -> PostingRow:
-    """Return a posting that another row names."""
+    """Return a posting that must exist, because another row names it."""
     row = posting_of(books, identifier)
     assert row is not None, "a row names a posting that has ended"
     return row
