@@ -1,6 +1,7 @@
 """The manual serves somebody who has only the installed package, and help texts and hints lead there."""
 
 import ast
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +12,8 @@ from p2pledger.cli.operating.manual import find_page, find_section
 from p2pledger.cli.output import say_refusal
 from p2pledger.primitives.notation.operations import NAMES
 from p2pledger.primitives.reasons import Reason
+from p2pledger.services.web.app import RESOURCES
+from p2pledger.services.web.openapi import described
 from tests.cli.commands import Command
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -33,6 +36,7 @@ def test_help_and_hints_cite_pages_by_a_command_that_finds_them() -> None:
     """The references hold the help of all commands and operations."""
     pages = [*DOCS.glob("reference/commands/*.md"), *DOCS.glob("reference/operations/*.md")]
     texts = [*messages(), *((page.name, page.read_text(encoding="utf-8")) for page in pages)]
+    texts.append(("openapi.json", json.dumps(described(RESOURCES))))
     assert [place for place, text in texts if re.search(r"\bdocs/", text)] == [], "write 'p2pledger docs PAGE'"
     cited = {found.groups() for _, text in texts for found in CITATION.finditer(text)}
     assert len(cited) > 15

@@ -94,7 +94,7 @@ class Moved(Event):
 
     ``amount`` is positive, in units of the asset. ``source`` and ``target`` are account names or hexadecimal; empty if
     units were created or destroyed. The buckets are ``free``, ``locked``, ``settling``, ``escrowed``, ``pending``,
-    ``paid_in``, ``pledged`` or ``committed`` (docs/market/regulatory-orders.md). ``change`` is the change of the
+    ``paid_in``, ``pledged`` or ``committed`` ('p2pledger docs regulatory-orders'). ``change`` is the change of the
     account's total holding, and ``free`` that of its free units.
 
     ``cause``: ``owner``, ``settlement``, ``return``, ``order`` (regulatory), ``creation``, ``destruction``,
@@ -105,7 +105,7 @@ class Moved(Event):
     ``business_cause`` is a word such as ``trade_sale`` or ``coupon``, and ``own_reference`` the reference that this
     account's side gave. ``cause_detail`` names the instrument and record date, the cycle or the like. ``cause_id``
     identifies the instruction, contract or other record, in hexadecimal. ``business_counterparty`` is the other side of
-    that business. Each is empty if unknown (docs/integrating/history.md).
+    that business. Each is empty if unknown (see 'p2pledger docs history').
     """
 
     asset: str
