@@ -428,7 +428,7 @@ def cell(text: str) -> str:
 
 
 def paragraphs(text: str) -> str:
-    """Help or a docstring as Markdown. What stands indented is an example and keeps its lines."""
+    """Help or a docstring as Markdown. Indented text is an example and keeps its lines. Cited pages become links."""
     shown = []
     for part in inspect.cleandoc(text).replace("\b\n", "").split("\n\n"):
         if re.search(r"^ {2,}\S", part, re.MULTILINE):
@@ -437,7 +437,8 @@ def paragraphs(text: str) -> str:
             part = textwrap.dedent(part) if first.startswith(" ") else f"{first}\n{textwrap.dedent(rest)}"
             shown.append(f"```\n{part.removeprefix('Examples: ')}\n```")
         elif part.strip():
-            shown.append(" ".join(part.split()).replace("``", "`"))
+            linked = re.sub(r"\bdocs/(([\w/-]+)\.md(?:#[\w-]+)?)", r"[\2](../../\1)", part)
+            shown.append(" ".join(linked.split()).replace("``", "`"))
     return "\n\n".join(shown)
 
 
