@@ -264,8 +264,9 @@ class Stage(Enum):
     """When a reorganisation visits a feature's rows (``features/corporate_actions/reorganising.py``)."""
 
     CHECK = auto()
-    """First, also for a voluntary reorganisation. A refusal makes it lapse. Only for objects that no holder can create
-    at will.
+    """The first stage, which also runs for a voluntary reorganisation.
+
+    A refusal makes it lapse. Use it only for objects that no holder can create at will.
     """
     FUND = auto()
     """From rules version 6 on: counts the claims that are not positions (``add_needs``). The reorganisation may still
@@ -278,7 +279,7 @@ class Stage(Enum):
     RESTATE = auto()
     """Positions are in the new units. Rewrites the rows that guards read."""
     FOLLOW = auto()
-    """Last. Rewrites all other rows, and may move units."""
+    """The last stage. It rewrites all other rows, and may move units."""
 
 
 @dataclass(frozen=True, slots=True)

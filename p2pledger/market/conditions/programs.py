@@ -1,8 +1,8 @@
 """The protection of a program's account.
 
 The account belongs to the deployer's party, so that holder rules and regulatory orders know whose it is. That party
-must not reach its units. No signature satisfies its policy, nothing gives it another policy, and it is no side of a
-trade, from which debts could follow. The guard stops any other rule that lets a party use one of its accounts.
+must not reach its units. No signature satisfies its policy, nothing gives it another policy, and it cannot be a side of
+a trade, which could create debts. The guard stops any other rule that lets a party use one of its accounts.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ def require_no_program(books: Books, account: bytes) -> None:
 
 
 def programs_last(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
-    """Split a party's accounts into ordinary ones and programs, which hold for others and so are reached last."""
+    """Split a party's accounts into ordinary ones and programs.
+
+    Programs hold units for others, so orders reach them last.
+    """
     groups: tuple[list[bytes], list[bytes]] = [], []
     for account in accounts:
         groups[is_program(books, account)].append(account)

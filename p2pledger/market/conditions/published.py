@@ -61,7 +61,7 @@ def series_of(publisher: bytes, name: str) -> bytes:
 
 
 def assets_named(name: str) -> list[bytes]:
-    """Return the asset or the pair of which a name is a price; nothing for any other name."""
+    """Return the asset or pair that a price's name refers to; an empty list for any other name."""
     names = name.split("/")
     return [asset_id(each) for each in names] if len(names) <= 2 and all(map(ASSET_NAME.fullmatch, names)) else []
 
@@ -100,7 +100,7 @@ class Published(Observed):
     greatest_age: int = 0
     """The maximum age of a value, in days."""
     basis_ms: int = 0
-    """Prices of assets are for their units as they were at this time; 0: as they are now."""
+    """Asset prices refer to the units as they were at this time; 0 means the current units."""
     money: str = ""
     """The name of the money in which prices of assets are quoted."""
     until_ms: int = U64_MAX
@@ -125,7 +125,7 @@ class Published(Observed):
         return self._quote([asset], day, "collateral", int(is_historic))
 
     def newest(self, name: str, day: int) -> PublishedValue | None:
-        """Return the row from which ``restated`` starts."""
+        """Return the newest published row up to a day, before ``restated`` adjusts it."""
         try:
             return self._newest(name, day, "a program")
         except InvalidInput:
@@ -146,7 +146,9 @@ class Published(Observed):
         return self.books
 
     def _basket(self, asset: bytes, day: int) -> dict[bytes, Fraction]:
-        """Return the whole units that one whole unit of ``basis_ms`` has become by a day."""
+        """Return the whole units, by asset, into which one whole unit as of ``basis_ms`` has been
+        converted by a day.
+        """
         basket = defaultdict(Fraction, {asset: Fraction(1)})
         for change in lineage(self._books, asset, self.basis_ms):
             if change.terms.record_day < day:
@@ -171,7 +173,10 @@ class Published(Observed):
         return worth
 
     def _quote(self, assets: list[bytes], day: int, term: str, basis_ms: int) -> Fraction:
-        """Return the newest price of an asset or a pair for today's units; with a ``basis_ms``, for the day's."""
+        """Return the newest price of an asset or pair.
+
+        It is for today's units, or with a ``basis_ms`` for the units of that day.
+        """
         books, code = self._books, "/".join(map(asset_text, assets))
         row = self._newest(code, day, term)
         value = Fraction(number_of(row.value))

@@ -59,7 +59,10 @@ class Closure(PartRow):
     action: bytes
     record_ms: int
     is_held: Annotated[bool, since(6)] = False
-    """Whether the action's own record date waits. Otherwise it is a reorganisation whose turn has come."""
+    """Whether the register is closed because the action's record date is waiting.
+
+    Otherwise its reorganisation is next to run.
+    """
     grace_end_ms: Annotated[int, since(6)] = 0
     """The end of the reorganisation's grace period, or of its record date if it has none; 0 until that is decided."""
 
@@ -68,8 +71,8 @@ class Closure(PartRow):
 class Conversion(Formed):
     """A reorganisation that is running. ``asset`` is empty once its register has reopened.
 
-    ``scope`` sets its working rows apart from those of other conversions: its asset, or empty if it began before rules
-    version 6. ``waits_for`` is another converting asset, for which its task is postponed.
+    ``scope`` separates its working rows from those of other conversions. It is its asset, or empty if it began before
+    rules version 6. ``waits_for`` is another converting asset, for which its task is postponed.
     """
 
     action: bytes
@@ -114,9 +117,10 @@ class Reorganised(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class EarlierChange(PartRow):
-    """Keyed by an asset and the time of a ``Reorganised`` row, or ``U64_MAX``: the time of the row before it.
+    """Links a ``Reorganised`` row to the previous one. The key is an asset and a row's time, or ``U64_MAX`` for the
+    newest.
 
-    Proofs cover single rows and no scans, so an audit trail follows this chain.
+    Proofs cover single rows and not scans, so an audit trail follows this chain.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -127,7 +131,10 @@ class EarlierChange(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Followed(PartRow):
-    """Marks a row that is in new units already, by the hash of its table and key, until the reorganisation ends."""
+    """Marks a row that is already in new units, until the reorganisation ends.
+
+    The key is the hash of that row's table and key.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 24
@@ -135,7 +142,7 @@ class Followed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class FollowedIn(PartRow):
-    """Replaces ``Followed`` for a conversion that has a scope: under the scope, and the same hash."""
+    """Like ``Followed``, for a conversion that has a scope. The key is the scope and the same hash."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 41
@@ -155,7 +162,10 @@ class Term(NamedTuple):
 
 
 class Credit(NamedTuple):
-    """An amount that a position receives. ``fraction``: the part of a smallest new unit that this money pays for."""
+    """An amount that a position receives.
+
+    For cash in lieu, ``fraction`` is the part of a smallest new unit that it pays for.
+    """
 
     asset: bytes
     amount: int
@@ -212,7 +222,7 @@ class Change:
 
     @property
     def title(self) -> str:
-        """Its name in reasons, such as ``split of US0378331005@CSDC``."""
+        """The reorganisation's name in messages, such as ``split of US0378331005@CSDC``."""
         return f"{self.terms.kind.name.lower().replace('_', ' ')} of {asset_text(self.asset)}"
 
     @property
@@ -270,7 +280,7 @@ class Change:
         return {asset: amount for asset, amount in amounts.items() if amount}
 
     def skip(self, books: Books, kind: type[Row], key: bytes) -> None:
-        """Note that a row is in new units already, so that no follower visits it any more."""
+        """Mark a row as already in new units, so that no follower visits it."""
         notes, note = self._note(books, kind, key)
         books.put(notes, note, notes())
 

@@ -12,9 +12,9 @@ No repo, contract or debt in the share can begin under restrictions, so the ledg
 are older, or stem from a mandatory corporate action. A founder could have prepared one to escape the tag-along, so it
 may not deliver, and defaults.
 
-The company counts as the founders' tool. They could give it their shares and have it deliver them, or issue new ones
-to a nominee. The terms therefore limit its deliveries, and a repurchase does not raise that limit. Units count against
-it as soon as they are encumbered.
+The company is assumed to be controlled by the founders. They could give it their shares and have it deliver them, or
+issue new ones to a nominee. The terms therefore limit its deliveries, and a repurchase does not raise that limit. Units
+count against it as soon as they are encumbered.
 
 A program cannot offer a sale, so it could not pass on shares that it holds for others. Restrictions begin only while no
 program has any, and the company delivers none to a program of another party.
@@ -120,7 +120,7 @@ def restricted(asset: bytes, what: str) -> Refused:
 
 
 def require_unrestricted(books: Books, asset: bytes, path: str) -> None:
-    """Refuse a path that is closed to a restricted share, whoever takes it."""
+    """Refuse a kind of transfer that no holder of a restricted share may use."""
     if is_restricted(books, asset):
         raise restricted(asset, f"no {path}")
 
@@ -133,7 +133,7 @@ def require_deliverable(books: Books, asset: bytes, source: bytes, target: bytes
 
 
 def require_free_to_register(books: Books, account: bytes) -> None:
-    """Refuse to give an account to another holder if it holds or issues a restricted share."""
+    """Refuse to register an account to another owner if it holds or issues a restricted share."""
     for key, row in books.rows(RestrictedShare):
         if row.issuer == account or books.holding(key[1:17], account).total:
             raise restricted(key[1:17], "the account keeps its owner")
@@ -154,7 +154,7 @@ def require_no_takeover(books: Books, row: RestrictionRow) -> None:
 
 
 def require_floor(row: RestrictionRow, price: Fraction | int) -> None:
-    """Refuse a price of one share, in the money of the terms, at which holders must not be forced out."""
+    """Refuse a price per share, in the money of the terms, that is below the floor for forcing holders out."""
     if price < row.terms.floor_price:
         raise Refused(
             Reason.BELOW_FLOOR, f"floor price {price_text(row.terms.floor_price)} {asset_text(row.terms.money)}"
@@ -162,7 +162,7 @@ def require_floor(row: RestrictionRow, price: Fraction | int) -> None:
 
 
 def consolidation_signers(books: Books, terms: AnnounceReorganisation) -> tuple[bytes, ...]:
-    """Return the investors' representatives if this is a reverse split: its fractions can be whole holdings."""
+    """Return the investors' representatives, who must sign a reverse split because it can cash out whole holdings."""
     row = restriction_of(books, terms.asset)
     is_reverse = terms.kind is ReorganisationKind.SPLIT and any(
         each.new < each.old * PRICE_SCALE for each in terms.outturns

@@ -24,7 +24,7 @@ LAST_DAY: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class RetiredIds(Page):
-    """The first 16 bytes of each identifier, which is a hash, with its day."""
+    """Retired identifiers: the first 16 bytes of each, which suffice for a hash, with its day."""
 
     kind: ClassVar[int] = 60
     key_width: ClassVar[int] = 16

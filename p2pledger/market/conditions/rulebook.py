@@ -49,7 +49,10 @@ class Article:
 
 
 _LISTED_LAST: Final = frozenset({18, 22, 57, 58, 59, 67, 68, 69, 98, 99, 100, 101, 124, 168})
-"""An article lists its operations by code. The released view ``rulebook`` has these codes after the others."""
+"""The operation codes that an article lists last, as the released view ``rulebook`` does.
+
+The others are in code order.
+"""
 
 
 def _articles() -> Iterator[Article]:

@@ -66,12 +66,17 @@ class Valuation:
     money: bytes
     day: int
     received: Collection[Eligible] = ()
-    """Outturns of eligible assets. Nobody has agreed to quote them, so money in the same currency counts at par."""
+    """The outturns of eligible assets.
+
+    No publisher has agreed to quote them, so money in the same currency counts at par.
+    """
     is_historic: bool = False
     """Whether the units are those of ``day``, and not today's."""
 
     def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
-        """Smallest units of the money for a smallest unit of the asset, less a haircut (an encoded rate)."""
+        """Return the price of an asset's smallest unit in the money's smallest units, less a
+        haircut (an encoded rate).
+        """
         if asset == self.money:
             return Fraction(1)
         if (redeemed_at := self._redeemed_at(asset)) is not None:
@@ -85,7 +90,7 @@ class Valuation:
         return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
-        """Return the price of a bond in redemption, which nobody quotes: the money that waits for each unit."""
+        """Return the price of a bond in redemption, which has no quote: the redemption money per unit."""
         if require_asset(self.books, asset).flags & AssetFlag.MATURED:
             for identifier in open_actions_of(self.books, asset):
                 row = require_action(self.books, identifier)

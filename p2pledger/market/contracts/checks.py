@@ -67,7 +67,7 @@ _BUILT_ON: Final = {
     "CEG": {"COVE": False},
     "CEC": {"COVE": True, "COVI": False},
 }
-"""The roles in ``contractStructure`` that a type needs, and whether each has to bring terms of its own."""
+"""The roles in ``contractStructure`` that each type requires, and whether each role must have its own terms."""
 _WITH: Final = (
     ("purchaseDate", "priceAtPurchaseDate"),
     ("terminationDate", "priceAtTerminationDate"),
@@ -121,7 +121,7 @@ _HELD: Final = ("initialExchangeDate", "maturityDate", "purchaseDate", "terminat
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something wrong with a term. ``is_fatal``: the contract cannot run like this; otherwise it is only surprising."""
+    """A fault in a term. If ``is_fatal``, the contract cannot run; otherwise it is only a warning."""
 
     term: str
     what: str

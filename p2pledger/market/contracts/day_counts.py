@@ -9,9 +9,9 @@
     AA            a day is 1/365 or 1/366 of its own year         365 * 366
     AAICMA        a day is its part of its own coupon period      12 times what divides by all lengths of a period
 
-So a fraction of a year is a difference of whole numbers over a whole number, and nothing is lost: under AAICMA, two
-coupons of a year are equal to the last digit. (AAICMA is the Actual/Actual of bonds, ICMA Rule 251; ACTUS lacks it.)
-Under 30A360 and 30U360 the count of a day depends on the start of its period, so their clocks need the accrual dates.
+So a year fraction is an exact ratio of integers: under AAICMA, two coupons of a year are equal to the last digit.
+(AAICMA is the Actual/Actual of bonds, ICMA Rule 251; ACTUS lacks it.) Under 30A360 and 30U360 the count of a day
+depends on the start of its period, so their clocks need the accrual dates.
 """
 
 from __future__ import annotations

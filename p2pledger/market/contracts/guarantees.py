@@ -46,7 +46,7 @@ def _value(contract: Contract, collateral: Reference, moment: int) -> int:
 
 
 def acquisition(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the cover is paid for, and begins."""
+    """PRD: the cover is bought, and takes effect."""
     state.notional = cover(contract, state, due.agreed)
     return purchase(contract, state, due)
 

@@ -101,7 +101,7 @@ def prepayment(contract: Contract, state: State, due: Due) -> int:
 
 
 def increase(contract: Contract, state: State, due: Due) -> int:
-    """PI: more is paid out."""
+    """PI: the lender pays out more principal."""
     state.notional += due.value
     return -times(due.value, state.notional_factor)
 
@@ -464,7 +464,9 @@ def _first_redemption(contract: Contract) -> int:
 
 
 def _is_fixed_at_exchange(contract: Contract) -> bool:
-    """Return whether an annuity is paid in advance: on the day before its first payment nothing is lent yet."""
+    """Return whether an annuity is paid in advance, so that nothing is outstanding on the day
+    before its first payment.
+    """
     return (
         contract.terms.nextPrincipalRedemptionPayment is None
         and contract.has(Gate.CONTRACT_TERMS_APPLY)

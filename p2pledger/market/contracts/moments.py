@@ -54,7 +54,7 @@ def _first_days() -> tuple[int, ...]:
 MONTHS: Final = _first_days()
 """The first day of each month, in days since 1970-01-01."""
 _END: Final = MONTHS[-12]
-"""No contract names a day from here on, so that each has its whole year in the table."""
+"""The first day that no contract may name, so that every valid day has its whole year in the table."""
 
 
 def month_of(day: int) -> int:

@@ -15,7 +15,7 @@ __all__ = ["NOTHING", "Observed", "Unplanned"]
 
 
 class UnnamedValue(InvalidInput):
-    """The terms need a price or rate and do not name it. Rules version 4 admits such terms."""
+    """Raised if the terms need a price or rate but do not name it. Rules version 4 accepts such terms."""
 
     def __init__(self, term: str) -> None:
         super().__init__(f"{term} is missing", code="not_observed")

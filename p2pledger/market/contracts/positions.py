@@ -17,7 +17,7 @@ __all__ = ["COM", "CSH", "STK"]
 
 
 def purchase(contract: Contract, state: State, due: Due) -> int:
-    """PRD: it is bought, at a price for each unit."""
+    """PRD: the position is bought, at a price per unit."""
     return -times(contract.terms.priceAtPurchaseDate, contract.terms.quantity)
 
 
@@ -32,7 +32,7 @@ def dividend(contract: Contract, state: State, due: Due) -> int:
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: it is sold."""
+    """TD: the position is sold."""
     return times(contract.terms.priceAtTerminationDate, contract.terms.quantity)
 
 

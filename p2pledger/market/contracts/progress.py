@@ -80,6 +80,6 @@ def remaining(
 def pending(
     terms: Terms, observed: Observed, is_open: BusinessDays | None, rules_version: int, state: State, progress: bytes
 ) -> Contract:
-    """Return a contract on the ledger, with exactly its pending events after ``state``."""
+    """Build a ledger contract whose agenda has exactly the events still pending after ``state``."""
     build = partial(contract_of, terms, observed, 0, is_open, rules_version)
     return resume(build, state, progress) if progress else build()

@@ -32,7 +32,7 @@ class Filed:
     terms: Terms
     observed: Observed
     until: int
-    """0 if the file gives no end date."""
+    """The end of the projection; 0 if the file gives no end date."""
 
 
 def contracts_in(data: bytes, where: str) -> dict[str, Any]:
@@ -112,7 +112,9 @@ def _event_types(terms: Terms) -> Iterator[str]:
 
 
 def _values(given: Mapping[str, Any]) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Series by their codes: ``{"data": [{"timestamp": ..., "value": ...}]}``, or plain ``{moment: value}``."""
+    """Parse observed series by their codes: ``{"data": [{"timestamp": ..., "value": ...}]}``, or plain
+    ``{moment: value}``.
+    """
     found = {}
     for code, series in given.items():
         pairs = (

@@ -61,7 +61,10 @@ class State:
     rest: int = 0
     """The remainder of the accrued interest below its last digit, times ``Contract.per_year``."""
     accrued2: int = 0
-    """Interest of a second leg. In a loan: principal that the lender failed to pay out, and is not paid back."""
+    """The accrued interest of a second leg.
+
+    In a loan, the principal that the lender failed to pay out, which is not repaid.
+    """
     fees: int = 0
     """Fees that are not paid yet."""
     redemption: int = 0
@@ -139,7 +142,7 @@ class Due(NamedTuple):
     agreed: int
     """The moment that the terms name. Holidays and periods of notice may put ``time`` elsewhere."""
     value: Any
-    """The data of this event alone from the terms, such as its amount."""
+    """The data from the terms that only this event needs, such as its amount."""
     currency: str
 
 
@@ -151,7 +154,7 @@ Select: TypeAlias = Callable[[list[Due]], list[Due]]
 
 
 class Planned(NamedTuple):
-    """The moments at which one kind of event is scheduled. A moment of None was not agreed, and never comes."""
+    """The moments at which one kind of event is scheduled. A moment of None was not agreed, and is skipped."""
 
     do: Do
     moments: Iterable[int | None]
@@ -266,7 +269,10 @@ class Contract:
 
     @property
     def keeps_order(self) -> bool:
-        """Whether events that a holiday moves keep their agreed order. On the ledger older contracts do too."""
+        """Whether events that a holiday moves keep their agreed order.
+
+        On the ledger this also applies to older contracts.
+        """
         return self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)
 
     def _accrual_dates(self) -> list[int]:

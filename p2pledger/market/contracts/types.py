@@ -83,8 +83,9 @@ def _days_of(part: Terms, whole: Terms, is_open: BusinessDays | None, rules_vers
 def lost_events(whole: Contract) -> Iterator[Fault]:
     """Yield the events that the status date drops. ``whole`` is made with ``select=list``, and so has all events.
 
-    The state on the status date follows the agreed dates, and the agenda follows the payment days. An event with the
-    status date between the two is in neither. The terms do not say whether it was paid, so the ledger refuses them.
+    The state on the status date follows the agreed dates, and the agenda follows the payment days. If the status date
+    falls between an event's agreed date and its payment day, the event is in neither. The terms do not say whether it
+    was paid, so the ledger refuses them.
     """
     terms, status, first = whole.terms, whole.terms.statusDate, whole.terms.initialExchangeDate or 0
     # Without accruedInterest, interest accrues from the last agreed coupon date, even if that coupon is still to come.

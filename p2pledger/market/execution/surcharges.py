@@ -1,6 +1,6 @@
 """Surcharges: a bound on the time that a block's transactions spend in Python (docs/operating/capacity.md).
 
-A simple transaction is charged what the core takes (``chain/work.py``), and voters can check that sum. But the state
+A simple transaction is charged its cost in the core (``chain/work.py``), and voters can check that sum. But the state
 decides whether the rules in Python are needed, which take a hundred times longer. So execution adds a surcharge:
 
     guarding     the simple transaction                        bears a surcharge     without budget left
@@ -14,9 +14,10 @@ makes the transaction GUARDED. Their everyday refusals are free. Every transacti
 also pays for the matches and searches that its charge does not cover.
 
 All of this depends on the state and the transaction, never on the core that runs it. A core leaves each transaction
-that bears a surcharge to Python, so only this module counts. It would fork the chain if it decided one. The converse
-only costs time. ``tests/market/execution/test_surcharged_paths.py`` checks both. Without budget, ``block_full`` follows
-from the operations' kinds and the flags, so the compiled core gives it at the speed of a trade.
+that bears a surcharge to Python, so only this module counts. A core that executed one would fork the chain, whereas
+leaving too many to Python only costs time. ``tests/market/execution/test_surcharged_paths.py`` checks both. Without
+budget, ``block_full`` follows from the operations' kinds and the flags, so the compiled core gives it at the speed of a
+trade.
 
 Half of the budget serves whoever comes first. The other half is reserved in equal parts for the makers of the block's
 batches, so a flood through one node cannot shut out the clients of another.
@@ -84,7 +85,10 @@ class Guarding(IntEnum):
 
 
 def guarding_of(books: Books, transaction: Transaction, place: BlockContext) -> Guarding:
-    """Classify a transaction on the state before it. One that is not simple has paid for Python already."""
+    """Classify a transaction on the state before it.
+
+    One that is not simple is already charged for running in Python.
+    """
     if not is_simple(transaction.operations, place.rules_version):
         return Guarding.UNGUARDED
     if current_stop(books) is not None:
@@ -129,7 +133,9 @@ def _of_holdings(books: Books, place: BlockContext, asset: bytes, *accounts: byt
 
 
 def _is_usual_allocation(books: Books, operation: Allocate) -> bool:
-    """Return whether no vote has changed who may allocate, no shares are being seized, and no order reaches these."""
+    """Return whether an allocation is routine: no vote has changed who may allocate, and no seizure or order affects
+    the shares.
+    """
     if books.row(ArticleRow, ArticleRow.key(operation.article.name.encode())) is not None:
         return False
     owners = filter(None, (operation.account, operation.source))
@@ -163,7 +169,10 @@ class Surcharges:
         self._guarding = Guarding.UNGUARDED
         self.spent = 0
         self._largest = 0
-        """One surcharge can exceed the whole budget. It must not use up the shares of the other makers."""
+        """The largest surcharge so far.
+
+        One can exceed the whole budget, and must not use up the other makers' shares.
+        """
 
     def has_room(self, maker: bytes) -> bool:
         """Return whether the next transaction in a batch of this maker may bear a surcharge."""

@@ -1,4 +1,4 @@
-"""The state transition: a block comes in, and out come the next version of the state and one receipt a transaction.
+"""The state transition: executes a block, and returns the next state version and a receipt for each transaction.
 
 A block names batches; here they arrive as columns, checked and in the order in which the block names them.
 ``_execute_one`` applies these rules to each transaction, as in docs/reference/protocol/transactions.md:
@@ -32,9 +32,8 @@ trace that it can leave.
 From rules version 5 on, an unexpected error in rule 4 or 6 refuses the transaction with ``internal_fault``, unless it
 has to stop the node (``containment.py``).
 
-Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure in the middle
-(there is none that a block could cause, if its engine found the header in order) drops the branch and leaves the parent
-as it was.
+Nothing here reads a clock: header and chainspec are arguments. A parent version is only read; a failure during
+execution drops the branch and leaves the parent unchanged. No block with a valid header can cause one.
 """
 
 from __future__ import annotations
@@ -337,7 +336,10 @@ def simulate(
 
 @dataclass(frozen=True, slots=True)
 class _Faults:
-    """The contained faults of a block. ``core_declines``: the compiled core has seen each transaction first."""
+    """The contained faults of a block.
+
+    ``core_declines`` means that the compiled core has already declined each transaction.
+    """
 
     found: list[Fault]
     core_declines: bool
