@@ -94,7 +94,7 @@ def force(books: Books, place: BlockContext, movement: Movement) -> None:
 
 
 def restate(books: Books, place: BlockContext, movement: Movement) -> None:
-    """Create or destroy units because their size changes. The rows of other guards follow afterwards."""
+    """Create or destroy units because the unit size changes. The rows of other guards are updated afterwards."""
     _move(books, place, movement, _COUNTING_GUARDS, False)
 
 
@@ -162,7 +162,8 @@ def ask_guards(books: Books, place: BlockContext, movement: Movement, account: b
 
 
 def require_movable(books: Books, place: BlockContext, movement: Movement, *, has_prior_right: bool = False) -> None:
-    """Refuse a movement on which a step that cannot be undone relies. It writes nothing, and needs no balance.
+    """Check that a movement would be allowed, before an irreversible step relies on it. It writes nothing, and needs no
+    balance.
 
     Every guard is asked, as for a voluntary movement. If the receiver is not known yet, name the source as the target.
     The asset must not be frozen for all holders. Encumbered units that a regulatory order waits for serve only a claim

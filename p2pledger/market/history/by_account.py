@@ -1,16 +1,16 @@
 """The history of a final block by account, which the index of a node keeps (``market/index/``).
 
-It is worked out from the block's outcome and its batches, by whoever executes the block again. Everyday business
-goes through the core (``in_core.py``) into packed records (``packed.py``), without an object for each row. The code
-here defines the result, and does the rest. An account's entries are:
+It is derived from the block's outcome and batches when the block is re-executed. Common events go through the core
+(``in_core.py``) into packed records (``packed.py``), without an object for each row. This module defines the result,
+and handles all other events. An account's entries are:
 
     movements of its units              in the order in which they were made, each with its transaction
     instructions, offers, payments,     once a block, from the status before it to the one after it, with the last
     regulatory orders and escrows       transaction that changed it
     that concern it
 
-Retirement is no event: nothing happens to a record that leaves the state. Rows of REPLAY are not kept, since the
-outcomes of the transactions say the same. ``marks.py`` has the keys by which records are found.
+A record's retirement from the state is not an event. Rows of REPLAY are not kept, since the outcomes of the
+transactions say the same. ``marks.py`` has the keys by which records are found.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ def _changes(before: core.Version, after: core.Version, table: int) -> Iterator[
 
 
 def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, bytes], found: set[Mark]) -> Rest:
-    """Return a whole block as the ``Rest`` for Python, and add the marks of its instructions' own rows."""
+    """Return a ``Rest`` that leaves the whole block to Python, and add the marks of its instructions' own rows."""
     touched: set[tuple[bytes, int]] = set()
     writers: dict[bytes, int] = {}
     for index, item in report:

@@ -126,7 +126,9 @@ class _Explainer:
         return found or _BY_OPERATION.get(movement.operation)
 
     def _stored(self, causes: MovementCauses, movement: Movement, account: bytes) -> Value:
-        """Return the schema of ``primitives/responses/history.py``: the cause alone, or a tuple of five."""
+        """Return a cause in its stored format (``primitives/responses/history.py``): the cause alone, or a tuple of
+        five.
+        """
         try:
             cause, reference, detail, subject, counterparty = causes.explain(self._block, movement, account)
         except Exception as error:

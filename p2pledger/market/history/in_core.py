@@ -87,7 +87,7 @@ def events_in_core(
 
 
 def _plain(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int, core.Columns, bytes]]:
-    """Yield each batch with codes by which the transactions that ran in Python count as refused."""
+    """Yield each batch with its receipt codes, changed so that the transactions that ran in Python appear refused."""
     codes, first = bytearray(outcome.codes), 0
     for index in outcome.told:
         codes[4 * index] = 255
@@ -162,7 +162,7 @@ class _Told:
             self.written.add((first, _WRITTEN.pack(0, table, key)))
 
     def _is_of_order(self, movement: Movement) -> bool:
-        """Return whether executions follow from a movement, or its business cause from executions."""
+        """Return whether a movement gives rise to executions, or takes its business cause from them."""
         spot = movement.spot
         if movement.operation in _OF_ORDERS:
             return spot.bucket is Bucket.ESCROWED or movement.purpose is None
@@ -173,7 +173,7 @@ class _Told:
 
 
 def _packed(movement: Movement) -> bytes | None:
-    """Return a trading order's movement as the core would have reported it, if that says the same."""
+    """Return a trading order's movement in the core's packed format; None if that would lose information."""
     if movement.operation not in _OF_ORDERS or movement.purpose is not None:
         return None
     packed = _MOVED.pack(

@@ -14,7 +14,7 @@ A mark is 8 bytes and a number. The index stores it with the height (``market/in
     of another record's id        IN_TABLE + table    the record retired
     of a trading order's id       ENDED_ORDER         it ended
 
-Different keys may share 8 bytes, so a reader checks each find against the rows.
+Different keys may share 8 bytes, so a reader checks each match against the rows.
 """
 
 from __future__ import annotations
@@ -65,7 +65,10 @@ BOOKKEEPING: Final = frozenset(
 OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
 """The tables whose keys begin with an instruction's identifier."""
 UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
-"""Kinds of rows of SHARED that the index does not keep. Each retirement rewrites a whole page, and marks say more."""
+"""The kinds of rows in SHARED that the index omits.
+
+Each retirement rewrites a whole page of them, and the marks have more detail.
+"""
 _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).union(
     row.kind
     for feature in FEATURES
@@ -140,7 +143,7 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
 
 
 def prefix_marks(table: int, key: bytes) -> list[Mark]:
-    """Return the mark by which the first digits of a retired record find it, if they may name it."""
+    """Return the mark under which a retired record is found by its first digits, if its kind allows that."""
     return [(key[len(each) :][:8], IN_TABLE + table) for each in PREFIXES.get(table, ()) if key.startswith(each)]
 
 
@@ -177,7 +180,9 @@ def is_searched(table: int) -> bool:
 
 
 def searched_in_core(tables: Iterable[int], states: Sequence[core.Version]) -> dict[int, bytes]:
-    """Return the tables whose ``row_marks`` are only those of instructions, with the first bytes of skipped keys."""
+    """Return the tables whose ``row_marks`` concern only instructions, each with the first bytes of
+    the keys to skip.
+    """
     has_contracts = any(state.count(_CONTRACTS) for state in states)
     searched = (table for table in tables if is_searched(table) and not (has_contracts and table in _NAME_CONTRACTS))
     return {table: _SKIPPED_KINDS[table] for table in searched}

@@ -9,7 +9,8 @@
     JOURNAL     the height, and a number     this piece of the journal
 
 The *journal* has each event of the block once, however many accounts or streams it concerns: its size in 4 bytes, and
-an array of the entry and, for a movement, the business causes of its source and of a different target.
+an array of the entry and, for a movement, the business causes of its source and, if that is another account, of its
+target.
 
 The fields of a ``History`` are views of these records. They are decoded only if somebody reads them.
 """
@@ -59,7 +60,7 @@ class Packed:
         return [key[1:] for key, _, _ in core.read_records(self.parts.get(POSTINGS, b""))]
 
     def items(self) -> int:
-        """Return a measure of its memory: the number of its records and marks, and of 128 bytes of events."""
+        """Return an estimate of the memory used: one item per record, per mark and per 128 bytes of events."""
         records = sum(map(core.count_records, self.parts.values()))
         return records + len(self.places) // PLACE_BYTES + len(self.journal) // 128
 
@@ -138,7 +139,7 @@ def views_of(packed: Packed) -> dict[str, Any]:
 
 
 def packed_of(history: History) -> Packed:
-    """Return the records behind a history's fields, or pack these if they come from elsewhere."""
+    """Return the packed records behind a history's fields. Pack the fields if they are not backed by records."""
     fields = history.entries, history.causes, history.executions, history.rows, history.marks, history.subtrees
     packed: Packed | None = getattr(history.rows, "packed", None)
     if packed and packed.height == history.height and all(getattr(each, "packed", None) is packed for each in fields):

@@ -37,7 +37,10 @@ _WRITTEN: Final = Struct(">IB32s")
 
 @dataclass(frozen=True, slots=True)
 class ReportedMovement:
-    """``transaction`` is the index in the block of the transaction that moved the units; None for a scheduled task."""
+    """A movement of a block.
+
+    ``transaction`` is the index of the transaction that made it; None for a scheduled task.
+    """
 
     transaction: int | None
     movement: Movement

@@ -19,14 +19,14 @@ from p2pledger.primitives.codec import Value, decode_own
 
 _DEALING: Final = 1
 _INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
-"""The core reads a plain number several times faster than a member of ``Table``."""
+"""The instruction tables as plain numbers, which the core reads several times faster than members of ``Table``."""
 _MANY_ROWS: Final = 1_000
 """The number of rows read in one scan."""
 _POSITIONS: Final = {field.name: at for at, field in enumerate(fields(InstructionRow), 1)}
 _BY, _COUNTERPARTY, _REFERENCE, _LOCKED = itemgetter("by", "counterparty", "reference", "irrevocable")(_POSITIONS)
 _PAIR: Final = _POSITIONS["pair"]
 _LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
-"""The two accounts with which the row of a leg begins."""
+"""Reads the two accounts with which a leg's row begins."""
 _STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
 _PARTICIPANTS, _AFFIRMED, _IS_PRINCIPAL = itemgetter("participants", "affirmed", "is_principal")(_POSITIONS)
 _STATUSES: Final[dict[tuple[Value, bool, bool], str]] = {}

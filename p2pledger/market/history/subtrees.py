@@ -16,8 +16,10 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.history.marks import BOOKKEEPING, OF_INSTRUCTIONS
 
 _MIN_ROWS: Final = 1_024
-"""The fewest rows of a table whose subtrees are stored. A smaller table is rebuilt whole, unless it belongs to
-instructions: these grow fast, and reading a table at one height passes its later rows too.
+"""The minimum number of rows of a table whose subtrees are stored.
+
+A smaller table is rebuilt whole. The tables of instructions are always stored: they grow fast, and a read at one height
+also scans their later rows.
 """
 _LEFT_OUT: Final = BOOKKEEPING | {Table.SHARED}
 """The tables without stored subtrees, because audit trails seldom prove their rows."""

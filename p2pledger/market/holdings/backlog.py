@@ -1,11 +1,11 @@
-"""Tells why a scheduled task runs late: the network made no blocks, or the task waited in a backlog.
+"""Determines why a scheduled task runs late: the network made no blocks, or the task waited in a backlog.
 
 Anybody can cause a backlog, so only a pause between blocks is an outage. The state has no time of the previous block.
 It needs none while each block runs all due tasks, because a late task then proves a pause since its due time. A row
 records the blocks only while due tasks are left over (rules version 5).
 
-A transaction may schedule a task at a time that has passed, so that it goes first or keeps its turn. That time says
-nothing about blocks, so the row records such a block too.
+A transaction may schedule a task at a time that has passed, so that it goes first or keeps its position in the queue.
+That time says nothing about blocks, so the row records such a block too.
 
 The row is deleted with the backlog. A task must therefore look for pauses since its own due time only: an earlier
 backlog would look like a pause.
@@ -37,7 +37,9 @@ class Pause(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Backlog(PartRow):
-    """The times of the first and the latest block that left due tasks, and the longest pauses that these tasks saw."""
+    """The times of the first and the latest block that left due tasks unfinished, and the longest pauses during that
+    backlog.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 2
@@ -61,7 +63,7 @@ def start_backlog(books: Books, place: BlockContext) -> None:
 
 
 def note_backdated(books: Books, place: BlockContext, next_due_ms: int | None) -> None:
-    """After a block's transactions: record the block if they have scheduled a task that already looks delayed."""
+    """Record the block if its transactions have scheduled a task that already looks delayed. Call it after them."""
     if place.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < place.time_ms - MIN_PAUSE_MS:
         start_backlog(books, place)
 

@@ -29,7 +29,10 @@ CoreRatio: TypeAlias = tuple[int, int, int]
 
 
 class TaskBooks(Books):
-    """The books of one scheduled task. ``has_runs``: the task has reached work that a compiled core may do."""
+    """The books of one scheduled task.
+
+    ``has_runs`` is set once the task reaches work that a compiled core may do in bulk.
+    """
 
     __slots__ = ("_assets_read", "_branch", "_savepoint", "has_runs", "uses_core")
 
@@ -54,7 +57,7 @@ class TaskBooks(Books):
 
     @contextmanager
     def as_found(self) -> Iterator[core.Version]:
-        """Lend the state without the writes that these books have not posted, for comparing it with another."""
+        """Provide the state without these books' unposted writes, for comparison with another state."""
         version = self._branch.savepoint()
         try:
             yield version

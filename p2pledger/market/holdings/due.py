@@ -210,7 +210,7 @@ def resume_postponed(books: Books, limit: int, asset: bytes = b"") -> int:
 
 
 def schedule_resumption(books: Books, asset: bytes = b"") -> None:
-    """Have ``resume_postponed`` called before any later task runs, so that all tasks keep their order."""
+    """Schedule ``resume_postponed`` before any later task, so that all tasks keep their order."""
     schedule(books, 0, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
 
 

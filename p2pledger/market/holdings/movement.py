@@ -74,9 +74,9 @@ class Movement:
     None if they are destroyed or depart.
 
     ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
-    ``is_owed``: the ledger performs a repo or a contract, or collects a debt.
-    ``is_outturn``: it delivers what has replaced the units of an earlier claim (``conditions/holders.py``).
-    ``is_backed``: that claim stems from units which had really changed hands, such as a repo's collateral.
+    ``is_owed`` is set when the ledger performs a repo or a contract, or collects a debt. ``is_outturn`` marks the
+    delivery of the assets that have replaced the units of an earlier claim (``conditions/holders.py``). ``is_backed``
+    means that this claim stems from units which had really changed hands, such as a repo's collateral.
     """
 
     asset: bytes

@@ -64,7 +64,10 @@ class Page(PartRow):
 
     @classmethod
     def _locate(cls, books: Books, key: bytes) -> tuple[bytes, bytes, int, int]:
-        """Return the row key and entries of a key's page, and the range of its entry; empty where it would stand."""
+        """Return the row key and entries of a key's page, and the byte range of its entry.
+
+        For an absent key, that is an empty range at its insertion point.
+        """
         found = next(books.rows(cls, after=cls.key(key)), None)
         if found is None:
             return cls.key(b"\xff" * cls.key_width, b"\1"), b"", 0, 0

@@ -32,7 +32,10 @@ class BucketSum(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Summed(PartRow):
-    """A single row: the sums include the encumbrances up to the key ``after``, or all of them."""
+    """The progress of the bucket sums, in a single row.
+
+    They include the encumbrances up to the key ``after``, or all.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 185
@@ -72,7 +75,7 @@ def bucket_sum(books: Books, asset: bytes, account: bytes, bucket: Bucket) -> in
 
 
 def note_change(books: Books, asset: bytes, account: bytes, spot: Spot, change: int) -> None:
-    """Update the sums after units have entered or left a spot."""
+    """Update a holding's bucket sum after ``change`` units have entered a spot, or left it if negative."""
     if spot.bucket in SUMMED_BUCKETS and (summed := books.row(Summed, SUMMED_KEY)) is not None:
         if summed.includes(encumbrance_key(asset, account, spot.reference)):
             add_to_sum(books, asset + account, spot.bucket, change)

@@ -35,7 +35,9 @@ class MarketStop(PartRow):
         return self.until_ms - self.began_ms > MIN_PAUSE_MS
 
     def hits(self, deadline_ms: int) -> bool:
-        """Return whether a deadline falls in the stop or just after it: an hour, or a short stop's own length."""
+        """Return whether a deadline falls in the stop or shortly after it: within an hour, or within a shorter stop's
+        own length.
+        """
         if self.is_long:
             return self.began_ms < deadline_ms < (self.resumed_ms or self.until_ms) + CURE_MS
         return self.began_ms < deadline_ms <= 2 * self.until_ms - self.began_ms

@@ -1,7 +1,7 @@
-"""The index of a node: a process of its own beside it.
+"""The index of a node: a separate process next to the node.
 
 The node writes final blocks, as always, and does nothing for the index. This process reads them from the block log,
-executes them again with the same core, and keeps what they did by account, by row and by transaction
+executes them again with the same core, and stores their effects by account, by row and by transaction
 (``market/index/store.py``). Where processors are scarce it gives way to the node, falls behind, and catches up later.
 
     follower.py    from the block log into the index

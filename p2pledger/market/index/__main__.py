@@ -1,10 +1,10 @@
-"""``python -m p2pledger.market.index DIRECTORY``: the index of the node of this directory, which runs.
+"""Runs the index of a running node: ``python -m p2pledger.market.index DIRECTORY``.
 
-A node starts it (``launcher.py``). It tells one JSON object on its output: {"port": 40123}, or {"error": "...", "code":
-"..."} where it could not begin or go on. When its input ends, the node is gone, and it ends.
+The node starts it (``launcher.py``). It prints one JSON object: {"port": 40123}, or {"error": "...", "code": "..."} if
+it cannot start or continue. It exits when its input closes, which means that the node is gone.
 
-The node writes a byte to that input whenever it has stored final blocks. While a reader waits, the index tells
-{"hurry": true} before each wait, and the node stores the next final block at once.
+The node writes a byte to that input whenever it has stored final blocks. While a reader waits, the index prints
+{"hurry": true} before each wait, and the node then stores the next final block at once.
 """
 
 from __future__ import annotations
@@ -41,16 +41,16 @@ from p2pledger.primitives.errors import P2PLedgerError, leaves
 __all__ = ["main"]
 
 _LOOK_EVERY_S: Final = 0.5
-"""How often it looks for work without being woken."""
+"""The interval at which the index polls for blocks if it is not woken."""
 _REST: Final = 4
-"""After indexing, rest this many times as long as it took. Under load blocks then accumulate, and cost less each."""
+"""The index sleeps this many times as long as it has worked. Under load, blocks then accumulate and cost less each."""
 _BURST_S: Final = 0.1
-"""Idle time that counts towards later rests, so that a few blocks after a pause need not wait."""
+"""The idle time that is credited against later sleeps, so that a few blocks after a pause need not wait."""
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
-"""The lag, in blocks, from which the index does not rest."""
+"""The lag, in blocks, from which the index does not sleep."""
 _HOLD_NOTE_S: Final = 600.0
-"""How often it says that pruning waits for a hold."""
+"""The interval between notes that pruning is waiting for a hold."""
 _MAX_NOTED: Final = 64
 _NICENESS: Final = 10
 """The index runs at a low priority, so that the node gets the processor first."""
@@ -80,7 +80,7 @@ class _Pace:
         os._exit(0)
 
     async def wait(self, begun_s: float, follower: Follower, service: Service) -> None:
-        """Rest after the work that began at this time, and wait for a final block."""
+        """Sleep in proportion to the work since ``begun_s``, and then wait for a final block."""
         now_s = trio.current_time()
         owed_s = max(self._rested_s, begun_s - _BURST_S) + (1 + _REST) * (now_s - begun_s)
         self._rested_s = min(owed_s, now_s + _LONGEST_REST_S)
@@ -99,7 +99,7 @@ def _is_index_damage(error: BaseException) -> bool:
 
 
 def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStore | StorageFailed) -> None:
-    """A query has failed. A damaged index stays in service unless the node has every block to rebuild it from."""
+    """Handle a failed query. A damaged index stays in service unless the node has all blocks needed to rebuild it."""
     if _is_index_damage(error):
         from p2pledger.engine.server.scrubbing import Progress  # Seldom needed, and slow to import.
 
@@ -112,7 +112,7 @@ def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStor
 
 
 def _drop_replaced(folders: list[Path], follower: Follower) -> None:
-    """Delete the old indexes that an archive's present one has overtaken: it has a block from after their end."""
+    """Delete an archive's old indexes once the current index has passed their last block."""
     for folder in list(folders):
         with suppress(OSError):
             if 1_000 * folder.stat().st_mtime < follower.time_ms and not follower.behind:
@@ -182,7 +182,7 @@ async def _run(directory: Path) -> None:
 
 
 def main() -> int:
-    """Keep the index until the node ends; the exit code."""
+    """Run the index until the node ends, and return the exit code."""
     os.nice(_NICENESS)
     directory = Path(sys.argv[1])
     try:

@@ -20,10 +20,13 @@ from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 
 
 class Execution:
-    """``block`` is the last block that was executed. ``newest`` is its height and the state after it."""
+    """Re-executes stored blocks.
+
+    ``block`` is the last one executed, and ``newest`` its height and the state after it.
+    """
 
     def __init__(self, directory: Path, genesis: Genesis, finals: Finals) -> None:
-        """Begin with the genesis, or with the snapshot that a pruned store stands on."""
+        """Start from the genesis, or from the anchor snapshot of a pruned store."""
         self._directory, self._genesis, self._finals = directory, genesis, finals
         self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self.of_node = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)

@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.history import EventsAnswer, Position
 from p2pledger.primitives.responses.views import Settled, SettledLine
 
 _BOOK: Final = 4
-"""The position of the book in an execution that is led by its place."""
+"""The index of the book in a stored execution, whose first item is its position in the stream."""
 
 
 def stream_page(index: IndexReader, stream: bytes, position: Position, limit: int) -> EventsAnswer:
@@ -50,12 +50,15 @@ def trades_at(index: IndexReader, height: int) -> Iterator[tuple[ExecutionEntry,
 
 
 def may_read_execution(scope: Reader, entry: ExecutionEntry, book: BookLabel) -> bool:
-    """An execution is for the readers of its account and of its venue."""
+    """Return whether a reader may see an execution. The readers of its account and of its venue may."""
     return scope.reads_all or scope.may_read_any((entry.account, book.venue, acting_for(scope.books, book.venue)))
 
 
 def may_read_trade(scope: Reader, fill: ExecutionEntry, book: BookLabel) -> bool:
-    """A trade is also for the other side, and for the keepers of its assets, who see its movements."""
+    """Return whether a reader may see a trade.
+
+    Those of its executions may, and so may its assets' keepers, who see its movements.
+    """
     sides = fill.account, fill.counterparty
     return may_read_execution(scope, fill, book) or any(
         scope.may_read_any(sides, asset) for asset in (book.security, book.money)

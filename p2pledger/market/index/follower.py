@@ -1,11 +1,11 @@
 """Follows the final blocks of a node into its index.
 
-The state after the newest block of the index is in memory. When the process starts it is made again: from the newest
-snapshot that is not younger, or the genesis, and the blocks after it. Mostly that is a snapshot of the node. An index
-that is far behind finds only younger ones there, so it keeps one of its own in ``index/`` until it has come nearer.
+The state after the newest block of the index is in memory. At startup it is rebuilt from the newest snapshot at or
+below that block, or the genesis, and the later blocks. Usually that is one of the node's snapshots. If the index is far
+behind, those are all too new, so it keeps its own in ``index/`` until it has caught up.
 
-An index that is not of this chain, since the node was set back or synced anew, is set aside and made again from the
-first block on. Beside a pruned store it begins with the snapshot that the store stands on.
+An index that is not of this chain, because the node was rolled back or resynced, is set aside and rebuilt from the
+first block. With a pruned store it starts from the anchor snapshot.
 """
 
 from __future__ import annotations
@@ -34,19 +34,24 @@ from p2pledger.primitives.responses.history import History
 __all__ = ["Follower"]
 
 _MOST_BLOCKS: Final = 256
-"""Most blocks that are written together."""
+"""The maximum number of blocks in one write."""
 _MOST_TRANSACTIONS: Final = 20_000
 """The number of transactions at which a write takes no further blocks."""
 _MIN_ITEMS: Final = 200_000
 _STATE_ROWS_PER_ITEM: Final = 2
-"""No further block joins them once their ``Packed.items`` reach ``_MIN_ITEMS`` and half the state's rows.
-So their memory is bounded by the state's."""
+"""Bounds a write's memory by the state's size.
+
+A write takes no more blocks once their ``Packed.items`` reach both ``_MIN_ITEMS`` and half the state's rows.
+"""
 _FAR_BEHIND: Final = 4
 """The lag, in snapshot intervals, beyond which the index needs its own snapshot. Otherwise the node has one."""
 
 
 class Follower:
-    """``index`` grows by ``advance``; ``newest`` is the last height that was executed, and the state after it."""
+    """Feeds final blocks into ``index``, on each ``advance``.
+
+    ``newest`` is the last executed height and the state after it.
+    """
 
     def __init__(self, config: ServerConfig, genesis: Genesis, finals: Finals, index: Index) -> None:
         self._directory = config.directory
@@ -59,7 +64,7 @@ class Follower:
         self._finals = finals
         self._index = index
         self._awaits_certificate = True
-        """A block has retired records, or may have, and no later one has a finalisation in the index yet."""
+        """Whether a block may have retired records, and the index has no later finalisation yet."""
         self._begin()
 
     @property
@@ -82,7 +87,7 @@ class Follower:
 
     @property
     def behind(self) -> int:
-        """Final blocks that are not in the index yet; less than 0 where the node was set back."""
+        """The number of final blocks that are not in the index yet; negative if the node was rolled back."""
         return self._finals.newest() - self._index.height
 
     @without_collector()
@@ -139,7 +144,7 @@ class Follower:
         return height == 0 or self._finals.block_id(height) == self._index.block
 
     def _begin(self) -> None:
-        """Makes the state after the newest block of the index, or begins the index."""
+        """Rebuild the state after the index's newest block, or start a new index."""
         if self._index.height >= 0 and not self._is_of_this_chain():
             self._index.notes.append(
                 f"The index is rebuilt: the block of its height {self._index.height} is not final here"

@@ -30,9 +30,9 @@ Log = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 async def keep_index(
     directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None = None
 ) -> None:
-    """Until it is cancelled. ``listens`` is told the port of the index, and 0 when it has ended.
+    """Run the index process until cancelled. ``listens`` gets the index's port, and 0 when the process has ended.
 
-    Whatever becomes of the index, the node goes on. Without ``blocks``, the index looks for new ones by itself.
+    A failure of the index never stops the node. Without ``blocks``, the index polls for new ones.
     """
     pause_s = _FIRST_PAUSE_S
     while True:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
 CHUNK_ENTRIES: Final = 250
-"""Entries of a stream that are decoded at once, so that a page of a large block does not decode all of it."""
+"""The number of a stream's entries decoded at once, so that reading one page does not decode a whole large block."""
 BEHIND_ALL: Final = b"\xff" * 129
 """Sorts after every key, since none has more than 128 bytes."""
 
@@ -25,7 +25,10 @@ class Listed(NamedTuple):
 
 
 class Layer(Protocol):
-    """The methods are those of ``IndexReader``, which checks that the heights are not pruned."""
+    """One storage format of the index.
+
+    Its methods match those of ``IndexReader``, which checks that the heights are not pruned.
+    """
 
     def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
         """Return the height and the value of the newest version."""
@@ -35,7 +38,10 @@ class Layer(Protocol):
     def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]: ...
 
     def versions(self, table: int, keys: Sequence[bytes]) -> list[Version]:
-        """Return the versions of sorted keys in any order, perhaps repeated and with those of other keys."""
+        """Return the versions of these sorted keys.
+
+        The result is unordered, and may include duplicates and other keys.
+        """
 
     def changes(
         self, table: int, first: int, last: int, prefix: bytes, *, only_deletions: bool = False
@@ -48,10 +54,10 @@ class Layer(Protocol):
     ) -> Iterator[tuple[int, bytes, Sequence[Any]]]: ...
 
     def chunks_after(self, stream: bytes, height: int, place: int) -> Iterator[Chunk]:
-        """Yield the chunks that end after a place."""
+        """Yield a stream's chunks that end after a position."""
 
     def chunks_before(self, stream: bytes, height: int, place: int, base: int) -> Iterator[Chunk]:
-        """Yield the chunks that may begin before a place, the newest first, down to the height ``base``."""
+        """Yield a stream's chunks that may begin before a position, the newest first, down to the height ``base``."""
 
     def streamed_at(self, prefix: bytes, height: int) -> list[Any]: ...
 

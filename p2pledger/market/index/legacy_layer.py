@@ -8,7 +8,7 @@
 A segment holds the rows of one table at one height, and their later versions. The first segment of a table has the
 table's number. Format 2 has only these, and neither executions nor causes.
 
-A migration leaves these tables as they are, for the heights up to then: a pruned index could not make them again.
+A migration leaves these tables as they are, for the heights up to then: a pruned index could not rebuild them.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ ADDED_TABLES: Final = (
 )
 """The tables that format 2 lacks."""
 _PAGE: Final = 500
-"""Keys in one statement."""
+"""The maximum number of keys in one statement."""
 _ENTRIES_PAGE: Final = 32
-"""Rows of ``entries`` that are fetched at once: one may hold all movements of a block."""
+"""The number of rows of ``entries`` fetched at once. It is small, since one row may hold all movements of a block."""
 _ROWS_AT: Final = """
 WITH RECURSIVE keys (key) AS (
     SELECT (SELECT key FROM rows WHERE tbl = ?1 AND key >= ?3 AND key < ?4 ORDER BY key LIMIT 1)
@@ -54,14 +54,14 @@ _ZLIB: Final = 0x78
 """The first byte of compressed entries. Others begin as a MessagePack array."""
 _CAUSES_COMPRESSED_FROM: Final = 200
 _PRUNED_ROWS: Final = 20_000
-"""The most that one step of pruning deletes."""
+"""The maximum number of rows that one step of pruning deletes."""
 
 
 class LegacyLayer:
     def __init__(self, queries: Queries, *, has_causes: bool = True) -> None:
         self._queries, self._rows, self._causes = queries, queries.rows, "causes" if has_causes else "NULL"
         self._segments: dict[int, list[tuple[int, int]]] = {}
-        """Table -> (the height whose state a segment begins with, its number), ascending."""
+        """By table, its segments in ascending order: (the height of the segment's first state, its number)."""
         self._last_segment = self._segments_height = -1
 
     # --- rows ---------------------------------------------------------------------------------------------------------
@@ -107,7 +107,10 @@ class LegacyLayer:
         ]
 
     def _versions_around(self, table: int, keys: Sequence[bytes]) -> list[tuple[Any, ...]]:
-        """If few other keys lie between these, one scan is cheaper than a search for each."""
+        """Return the versions of these keys and of any between them.
+
+        If those are few, one scan is cheaper than a search for each key.
+        """
         select, ends = "SELECT key, height, value FROM rows WHERE tbl = ? AND key", (keys[0], keys[-1])
         if not self._rows(f"{select} BETWEEN ? AND ? LIMIT 1 OFFSET ?", table, *ends, 2 * len(keys)):
             return self._rows(f"{select} BETWEEN ? AND ? ORDER BY key, height", table, *ends)
@@ -217,7 +220,10 @@ class LegacyLayer:
             self._rows(f"DELETE FROM {table} WHERE height < ?", base)
 
     def prune_rows(self, base: int, *, is_needed: bool) -> bool:
-        """Take one bounded step, and return whether it did any. ``is_needed``: the state at ``base`` is read here."""
+        """Take one bounded step of pruning, and return whether there was work.
+
+        ``is_needed`` means that the state at ``base`` is still read from this layer.
+        """
         ended = (
             "SELECT min(segment) FROM segments JOIN "
             "(SELECT tbl, max(after) AS needed FROM segments WHERE after <= ? GROUP BY tbl) USING (tbl) "

@@ -30,7 +30,7 @@ from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, selected, 
 _SORTED_IN_MEMORY: Final = 100_000
 """The most records that are sorted in memory. More are sorted on disk."""
 _WINDOW_BYTES: Final = 32_768
-"""Events that begin within so many bytes of a journal are read together."""
+"""The read window of a journal. Events that begin within it are read together."""
 _EVENT_BYTES: Final = 400
 """The assumed maximum size of an event. Few are longer."""
 _DIRECTORY_PAGE: Final = 32
@@ -74,7 +74,7 @@ class PackedLayer:
         return self._runs.attempt(partial(self._versions, table, keys))
 
     def _versions(self, table: int, keys: Sequence[bytes]) -> list[Version]:
-        """Each page is read once, however many of the keys it has."""
+        """Return the versions of these keys, reading each page only once."""
         found: list[Version] = []
         for run in self._runs.of_all(table):
             at = 0

@@ -1,6 +1,6 @@
 """Answers the market's views for any past block, from a node's index.
 
-The process of the index answers clients with it, and so may any other one on this machine that reads along.
+The index process uses it to answer clients. Any other local process may use it to read the same index.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _NO_KEY: Final = bytes(32)
 """The placeholder key of a reader that has none."""
 _MAX_LINES: Final = 100
 _MAX_CANDIDATES: Final = 2_000
-"""Instructions of one reference that are looked at, the newest first."""
+"""The maximum number of instructions examined for one reference, the newest first."""
 _LAST_DAY: Final = day_of_text("9999-12-31")
 
 
@@ -126,20 +126,23 @@ class Past:
         return max(self.finals.first(), self.index.base + 1)
 
     def require_state(self, height: int) -> None:
-        """Pruned unless the state after this height, and all that happened since, is known here."""
+        """Raise Pruned unless the index has the state after this height, and all later history."""
         # Blocks of a migrated index have their headers in the block store only.
         first = max(self.index.base + 1, min(self.finals.first(), self.index.marked_from + 1))
         if height + 1 < first:
             raise Pruned(f"the history up to height {first - 1}", first)
 
     def header(self, height: int) -> Header:
-        """Return the header of a final block, also if the node has pruned it. Pruned if the index lacks it too."""
+        """Return a final block's header, even if the node has pruned it. Raises Pruned if the index lacks it too."""
         if stored := self.index.header(height):
             return Header.of(decode_own(stored[0], what="header"))
         return (Block.decode(self.finals.block(height)) if height else self.genesis.block).header
 
     def replay_base(self, height: int) -> tuple[int, bytes, core.Version]:
-        """Height, block and state from which blocks are executed again to reach a height. Pruned if there is none."""
+        """Return the height, block and state from which re-execution can reach a height.
+
+        Raises Pruned if there is none.
+        """
         anchor = self.finals.anchor()
         if not anchor:
             return 0, self.genesis.block.id, genesis_state(self.genesis)
@@ -161,11 +164,11 @@ class Past:
         return height
 
     def moment(self, kind: str, number: int, register: bytes = b"", *, final: int) -> Moment:
-        """The block that answers for a ``height``, a ``time`` in ms or the end of a ``day`` of a register.
+        """Return the block for a ``height``, a ``time`` in ms, or the end of a register's ``day``.
 
-        The newest block answers for what is not final yet, and the first one for what was before it. NotKept where the
-        right block is final but the index has not reached it: an earlier one would be a wrong answer. ``final``
-        is the node's final height when the question came.
+        A later moment gives the newest block, and an earlier one the first. Raises NotKept if the right block is final
+        but not indexed yet, since an earlier block would be a wrong answer. ``final`` is the node's final height when
+        the query arrived.
         """
         index, newest = self.index, self.index.height
         asked_ms, calendar = 0 if kind == "height" else number, ""
@@ -210,8 +213,8 @@ class Past:
     ) -> bytes:
         """The encoded response of a view (``overview/views.py``) about the state after the block of a height.
 
-        A record that has retired by then is read from the last state that had it. NotKept; NoView and PeerFault as
-        views raise them.
+        A record that has retired by then is read from the last state that had it. Raises NotKept, or a view's NoView or
+        PeerFault.
         """
         return self.view_at(name, arguments, height, self.reader(key, session))[1]
 
@@ -265,7 +268,7 @@ class Past:
         return settled_fills(self.index, read, fields.integer("height"), fields.integer("skip"))
 
     def _retired_repo(self, start: bytes, height: int, scope: Reader) -> tuple[int, bytes] | None:
-        """Return ``view_at`` for the retired repo whose identifier begins so, among those that the reader may see."""
+        """Return ``view_at`` for the retired repo with this identifier prefix, among those that the reader may see."""
         found = []
         for identifier in repos_beginning(self.index, start, height):
             with suppress(NoView, NotEntitled):
@@ -275,7 +278,10 @@ class Past:
         return found[0] if found else None
 
     def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
-        """Return the last height with the retired record for which a view was refused. Else raise the refusal."""
+        """Return the last height that has the retired record which a view missed.
+
+        If there is none, raise the view's refusal.
+        """
         if refusal.code not in INDEXED_RECORDS:
             raise refusal
         if (last := last_height_of_view(self.index, height, respond)) is not None:
@@ -300,7 +306,9 @@ class Past:
     def retired_with_heights(
         self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
     ) -> list[tuple[InstructionLine, int]]:
-        """Like ``retired_instructions``, each with its last height if a later one has its identifier, else with 0."""
+        """Like ``retired_instructions``, with each one's last height if a later instruction reuses its identifier, else
+        with 0.
+        """
         self.place(height)
         lines: list[tuple[InstructionLine, int]] = []
         for key, last in islice(instructions_named(self.index, text, height), _MAX_CANDIDATES):

@@ -29,7 +29,7 @@ _CURSOR: Final = Struct(">QI")
 _PAGE_BYTES: Final = 524_288
 _MAX_HEIGHT: Final = 2**62
 _Entry = tuple[int, int, Any]
-"""A height, its time, and an entry that is led by its place."""
+"""A block's height and time, and a stream entry whose first item is its position."""
 
 
 def program_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRuns:

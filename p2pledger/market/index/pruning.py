@@ -23,7 +23,7 @@ def prune_step(index: Index, directory: Path, keep_days: int) -> bool:
 
 
 def waiting_for(index: Index, directory: Path, keep_days: int) -> Hold | None:
-    """Return the hold that keeps history which ``keep_days`` would let go."""
+    """Return the hold that keeps history from being pruned under ``keep_days``, if any."""
     hold = lowest_hold(directory)
     return hold if hold is not None and max(hold.height - 1, index.base) < _wanted_base(index, keep_days) else None
 

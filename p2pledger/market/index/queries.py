@@ -15,7 +15,10 @@ from p2pledger.primitives.responses.storage import Pruned
 
 
 class Queries:
-    """No read stays open between calls, so a slow consumer does not make the write-ahead log grow."""
+    """Runs the index's SQL.
+
+    No read stays open between calls, so a slow consumer does not make the write-ahead log grow.
+    """
 
     def __init__(self, connection: sqlite3.Connection, path: Path, lock: threading.RLock | None = None) -> None:
         self.connection, self.path, self.lock = connection, path, lock or threading.RLock()
@@ -33,7 +36,7 @@ class Queries:
         return int(self.rows("SELECT coalesce(min(height), 0) FROM blocks")[0][0])
 
     def require_state(self, height: int) -> None:
-        """Call it after a read: if the height is kept now, pruning had not touched it then."""
+        """Raise Pruned unless a height is still kept. Call it after a read, to prove that pruning did not interfere."""
         if max(height, 0) < (base := self.base()):
             raise Pruned(f"the history up to height {base}", base + 1)
 

@@ -50,8 +50,11 @@ _READABLE_FORMATS: Final = (2, 5, INDEX_FORMAT)
 """A file of any other format is rebuilt."""
 APPLICATION_ID: Final = int.from_bytes(b"p2li", "big")
 RECENT_MARK: Final = b"\xff"
-"""The rows of the views' indexes are large and change often. ``RECENT`` has them only for the last block of each write,
-whose height this key then has, and only for a while. At other heights views scan."""
+"""The key under which ``RECENT`` marks the heights that it has.
+
+The rows of the views' indexes are large and change often. So ``RECENT`` keeps them only for the last block of each
+write, and only for a while. At other heights, views scan instead.
+"""
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Receipt codes that do not rule out another outcome of the same transaction in another block."""
@@ -66,7 +69,7 @@ class IndexReader:
     """
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
-        """StorageFailed ``no_index`` where there is none of this network that can be read here."""
+        """Open the index. Raises StorageFailed ``no_index`` if the folder has no readable index of this network."""
         self.path = folder / INDEX_FILE
         self._network_id = network_id
         self._reading = threading.RLock()
@@ -97,7 +100,7 @@ class IndexReader:
         queries = Queries(self._reader, self.path, self._reading)
         self._rows, self._require_state, self._base = queries.rows, queries.require_state, queries.base
         self._layers: list[tuple[Layer, int]]
-        """Each with the last height that it has."""
+        """The storage layers, each with the last height that it has."""
         if self._format != INDEX_FORMAT:
             self._layers = [(LegacyLayer(queries, has_causes=self._format != 2), NEWEST)]
         else:
@@ -172,7 +175,7 @@ class IndexReader:
         return found[0][0] if found else None
 
     def height_at(self, time_ms: int) -> int:
-        """The newest block that is not later than this; the height below ``base`` if all are."""
+        """Return the height of the newest block at or before a time; ``base`` - 1 if all blocks are later."""
         high, low = self.height + 1, self.base
         while low < high:  # Times ascend with the heights.
             middle = (low + high) // 2
@@ -252,9 +255,10 @@ class IndexReader:
         return found
 
     def streamed_before(self, stream: bytes, height: int, place: int) -> Iterator[tuple[int, int, Sequence[Any]]]:
-        """Yield (height, time, entries) of a stream before a place, the newest chunk first.
+        """Yield (height, time, entries) of a stream before a position, the newest chunk first.
 
-        The entries of a chunk are in order, each led by its place. It ends where the index begins.
+        The entries of a chunk are in order, and each starts with its position. The iteration ends at the index's first
+        block.
         """
         base = self.base
         for layer, _, _ in reversed(list(self._between(base, height))):
@@ -274,7 +278,7 @@ class IndexReader:
         return sorted(found.values())
 
     def _in_blocks(self, found: list[tuple[int, list[Any]]], height: int, skip: int) -> list[BlockEntries]:
-        """Complete the entries after a cursor. Pruned if any may be missing."""
+        """Convert the entries after a cursor to ``BlockEntries``. Raises Pruned if any may be missing."""
         try:
             return [self._in_block(*each) for each in found]
         finally:
@@ -289,7 +293,7 @@ class IndexReader:
     def marks(self, prefix: bytes) -> list[tuple[bytes, int, int]]:
         """Return (mark, height, number) of the marks that begin with 2 to 8 bytes, in this order.
 
-        Transactions whose identifiers begin so are among them, so the caller checks what it finds.
+        The result also includes transactions whose identifiers have that prefix, so the caller must check each match.
         """
         # Gathered marks first: those that join a run meanwhile are found twice, and not missed.
         lists = self._rows("SELECT data FROM gathered") + self._rows(_LISTS, first_bits(prefix))
@@ -375,7 +379,10 @@ class IndexReader:
         self._require_state(height)
 
     def versions(self, table: int, keys: set[bytes]) -> dict[bytes, list[tuple[int, bytes | None]]]:
-        """Key -> all (height, row) that the index has, oldest first. For many keys whose rows rarely change."""
+        """Return, by key, all (height, row) versions that the index has, oldest first.
+
+        It suits many keys whose rows rarely change.
+        """
         found: dict[bytes, list[tuple[int, bytes | None]]] = {}
         ordered = sorted(keys)
         stored = [version for layer, _ in self._layers for version in layer.versions(table, ordered)]
@@ -387,7 +394,7 @@ class IndexReader:
     def rows_between(
         self, table: int, first: int, last: int, prefix: bytes = b""
     ) -> Iterator[tuple[int, bytes, bytes | None]]:
-        """(height, key, row) of all changes below a prefix from one height to another, by height and key."""
+        """Yield (height, key, row) for all changes to keys with a prefix between two heights, by height and key."""
         return self._of_period(first, last, lambda layer, *heights: layer.changes(table, *heights, prefix))
 
     def deleted(self, table: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
@@ -403,13 +410,18 @@ class IndexReader:
     def entries_between(
         self, first: int, last: int, accounts: Collection[bytes] | None = None, *, explained: bool = False
     ) -> Iterator[tuple[int, bytes, Sequence[Value]]]:
-        """(height, account, entries) from one height to another, by height and account; of some accounts or of all."""
+        """Yield (height, account, entries) between two heights, by height and account, for the given accounts or for
+        all.
+        """
         return self._of_period(
             first, last, lambda layer, *heights: layer.entries_between(*heights, accounts, explained=explained)
         )
 
     def _of_period(self, first: int, last: int, read: Callable[[Layer, int, int], Iterator[_T]]) -> Iterator[_T]:
-        """Raises Pruned at once, or at the end if pruning has overtaken the reader."""
+        """Read a range of heights from the layers.
+
+        Raises Pruned at once, or at the end if pruning has overtaken the read.
+        """
 
         def items() -> Iterator[_T]:
             for each in self._between(first, last):
@@ -454,7 +466,7 @@ def _weight(line: OutcomeLine) -> tuple[bool, bool, int]:
 
 
 def first_bits(identifier: bytes) -> int:
-    """Return as many leading bits as the largest of ``_BITS``."""
+    """Return an identifier's leading bits, as many as the largest value in ``_BITS``."""
     return int.from_bytes(identifier[:2], "big")
 
 

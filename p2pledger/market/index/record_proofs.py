@@ -26,7 +26,7 @@ from p2pledger.primitives.kernels import MerkleTree
 from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
 
 _MAX_HEADERS: Final = 1_000
-"""Blocks above a retirement among which a finalisation is looked for."""
+"""The maximum number of blocks after a retirement that are searched for a finalisation."""
 _SIDES: Final = ("account", "debtor", "creditor", "buyer", "seller")
 """The fields by which crossings, penalties and repos name their parties."""
 
@@ -102,7 +102,7 @@ def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Ite
 
 
 def _same_trade(past: Past, names: list[bytes], read: Reading, height: int) -> list[bytes]:
-    """Return the names that mean the same instruction at a height as in ``read``."""
+    """Return the names that, at a height, still identify the same instruction as in ``read``."""
     keys = {name: name.ljust(Table.INSTRUCTIONS.key_width, b"\0") for name in names}
     day = require_instruction(read.books, keys[names[0]]).trade_day
     return [name for name, key in keys.items() if trade_day_at(past.index, key, height) == day]
@@ -113,8 +113,9 @@ def _is_own(table: int, key: bytes, names: list[bytes]) -> bool:
 
 
 def _may_read(read: Reading, place: marks.Place) -> bool:
-    """Return whether a reader may have a record's proof. An instruction's row has a digest of all legs, from which
-    hidden fees could be guessed.
+    """Return whether a reader may have a record's proof.
+
+    An instruction's row has a digest of all legs, from which hidden fees could be guessed.
     """
     scope, books, (table, key) = read.scope, read.books, place
     if scope.reads_all:

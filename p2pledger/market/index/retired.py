@@ -24,9 +24,12 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, UNKNOWN_TRADING_ORDER
 
 _MAX_MISSING: Final = 8
-"""How many of the last rows that a view missed are looked for."""
+"""How many of the rows that a view most recently failed to find are searched among the retired ones."""
 _SHORT_NAME_BYTES: Final = 16
-"""A shorter name is a number, which other keys may contain by chance."""
+"""The minimum length of a name that is searched in other keys.
+
+A shorter one is a number, which they may contain by chance.
+"""
 
 
 class _Watched:

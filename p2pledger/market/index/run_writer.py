@@ -47,9 +47,12 @@ CREATE TABLE directory (
 """
 _LOG_BYTES: Final = 1 << 20
 _LOG_WRITES: Final = 256
-"""The log is full when it reaches either of these limits."""
+"""The log's limits, in writes and in bytes. It is full when it reaches either."""
 _PAGE_BYTES: Final = 12_140
-"""With a key and the checksum, this fills three pages of SQLite. Larger ones compress better, and are read slower."""
+"""The size of a page.
+
+With its key and checksum it fills three SQLite pages. Larger ones compress better, but are slower to read.
+"""
 _COMPRESSED_AT_ONCE: Final = 1 << 19
 _SMALL_RUN_BYTES: Final = 16_384
 _NEWER_RUNS: Final = 7
@@ -60,14 +63,14 @@ _SPARE_VERSIONS: Final = 4_096
 _FILTER_BITS: Final = 10
 """The bits of a Bloom filter for each record."""
 _PRUNED_PAGES: Final = 500
-"""The most that one step of pruning deletes."""
+"""The maximum number of pages that one step of pruning deletes."""
 _DISCARDED: Final = -1
-"""The space of a run whose pages are being deleted."""
+"""The space number that marks a run whose pages are being deleted."""
 _EMPTY_PAGE: Final = bytes(5)
 
 
 class RunWriter:
-    """It keeps a copy of the log, so it must be replaced after a rollback."""
+    """Writes the index's runs. It caches the log, so it must be replaced after a rollback."""
 
     def __init__(self, queries: Queries) -> None:
         self._queries, self._write, self._runs = queries, queries.connection, Runs(queries)
@@ -143,7 +146,10 @@ class RunWriter:
     def write_run(
         self, space: int, first: int, last: int, parts: Iterable[bytes], keys: int = 0, *, is_base: bool = False
     ) -> None:
-        """``parts`` are sorted records. The filter is made for so many ``keys``; without any, there is none."""
+        """Write a run from the sorted records in ``parts``.
+
+        Its Bloom filter is sized for ``keys`` keys, and omitted if that is 0.
+        """
         write, bits = self._write, bytearray(8 * -(-keys * _FILTER_BITS // 64))
         sql = "INSERT INTO sorted_runs VALUES (NULL, ?, ?, ?, ?, 0, 0)"
         run = write.execute(sql, (space, is_base, first, last)).lastrowid or 0
@@ -184,7 +190,10 @@ class RunWriter:
         return bool(found)
 
     def prune(self, base: int) -> bool:
-        """Take one bounded step towards the runs that the heights from ``base`` on need. Return whether it did any."""
+        """Take one bounded step of deleting runs that no height from ``base`` on needs.
+
+        Return whether there was work.
+        """
         if self.delete_discarded():
             return True
         for space in (POSTINGS, JOURNAL):
@@ -200,7 +209,7 @@ class RunWriter:
         return any(self.discard_before(*each) for each in self._queries.rows(sql, base))
 
     def _delete(self, run: int, max_pages: int) -> None:
-        """Delete the last pages of a run, and after its first page the run itself."""
+        """Delete up to ``max_pages`` pages from the end of a run, and the run itself once it is empty."""
         write, start, end = self._write, run << PAGE_BITS, (run + 1 << PAGE_BITS) - 1
         [(last,)] = self._queries.rows("SELECT max(page) FROM pages WHERE page BETWEEN ? AND ?", start, end)
         kept = max(start, (last or start) + 1 - max_pages)
@@ -216,7 +225,10 @@ def _streams_in(parts: Iterable[bytes]) -> list[int]:
 
 
 def _compressed(parts: Iterable[bytes]) -> Iterator[list[tuple[bytes, int, bytes | None, bytes]]]:
-    """Yield some pages at a time, and at least one in all: the first key and height, the next key, and the bytes."""
+    """Yield pages in groups, at least one page in all.
+
+    Each is its first key and height, the next page's key, and its bytes.
+    """
     waiting, size = [], 0
     for records in parts:
         waiting.append(records)

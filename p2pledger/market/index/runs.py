@@ -34,9 +34,9 @@ from p2pledger.primitives.codec import decode_own
 END: Final = b"\xff" * 256
 """Sorts after every key."""
 NEWEST: Final = 2**63 - 1
-"""Above every height."""
+"""A height above every real one."""
 PAGE_BITS: Final = 32
-"""A page's row is its run, shifted by this, plus its number."""
+"""A page's rowid is its run's number shifted left by this many bits, plus its page number."""
 _FILTERED_BYTES: Final = 32
 _MEMORY_PAGE_BYTES: Final = 8_192
 _CACHED_PAGES: Final = 384
@@ -79,7 +79,10 @@ def with_checksum(data: bytes, seed: int = 0) -> bytes:
 
 
 def page_seed(row: int, until: bytes | None) -> int:
-    """A page's checksum also covers its row and the next key, so that no reader skips records unnoticed."""
+    """Return the seed of a page's checksum.
+
+    It covers the rowid and the next key, so that a reader notices skipped records.
+    """
     return zlib.crc32(row.to_bytes(8, "big") + (until or b""))
 
 
@@ -95,7 +98,7 @@ def stream_number(key: bytes) -> int:
 
 
 class StoredRun:
-    """``size`` is that of its records before compression, and ``records`` their number."""
+    """A run in the file. ``size`` is its records' uncompressed size, and ``records`` their number."""
 
     def __init__(self, runs: Runs, values: Sequence[int]) -> None:
         self._runs, self._queries = runs, runs.queries
@@ -181,7 +184,10 @@ def selected(runs: Sequence[Run], selection: Selection) -> Iterator[Page]:
 
 
 class _Cursor:
-    """``records`` has all selected versions of the keys from the last ``start`` to before ``until``."""
+    """A position in one run.
+
+    ``records`` has all selected versions of the keys from the last ``start`` up to, but excluding, ``until``.
+    """
 
     def __init__(self, run: Run, selection: Selection) -> None:
         self._run, self._selection = run, selection
@@ -227,7 +233,10 @@ class Runs:
         self._memory: dict[int, list[MemoryRun]] = {}
         self._segments: dict[int, list[Segment]] = {}
         self._outdated: dict[int, list[Segment]] = {}
-        """Segments from before a flush. Their runs have loaded filters, and most of them are still there."""
+        """The segments from before the last flush.
+
+        They are kept because their runs' filters are loaded, and most runs still exist.
+        """
         self._last_used: dict[int, StoredRun] = {}
 
     def refresh(self) -> None:
@@ -343,7 +352,10 @@ class Runs:
         self._segments, self._last_used = {}, {}
 
     def _in_memory(self, space: int) -> list[MemoryRun]:
-        """Sort the writes that have come since the last read. Each run is more than twice as large as the next."""
+        """Sort the log's writes since the last read into memory runs.
+
+        Each run is more than twice as large as the next.
+        """
         runs = self._memory.setdefault(space, [])
         if writes := self._logged.pop(space, None):
             first, parts = writes[0][0], [records for _, _, records in writes]

@@ -1,13 +1,13 @@
-"""Answers questions about the past from the index (docs/reference/protocol/queries.md).
+"""Answers queries about the past from the index (docs/reference/protocol/queries.md).
 
-Clients come over sessions of the same kind as to the node, and are let in by the same rules. ``Reader``
-(``market/reading/readers.py``) decides who may read an account's data, by the newest state of the index.
+Clients use the same kind of session as with the node, and the same admission rules apply. ``Reader``
+(``market/reading/readers.py``) decides who may read an account's data, by the index's newest state.
 
-What a node answers about its newest state, the index answers about the state after any block: ``at`` carries the same
-questions, and ``moment`` finds the block for a time or a day.
+The query ``at`` wraps a node's state query, and answers it for the state after any block. ``moment`` finds the block
+for a time or a day.
 
-A question for events may wait until there are any. Each session may have some questions open, and no answer holds more
-than a page: what a slow reader does not fetch stays in the index, and costs nothing.
+A query for events may wait until there are some. A session may have a limited number of open queries, and an answer
+holds at most one page. So a slow reader costs nothing: its unread events stay in the index.
 """
 
 from __future__ import annotations
@@ -59,18 +59,18 @@ from p2pledger.primitives.responses.storage import Pruned
 __all__ = ["Service"]
 
 _MOST_OPEN: Final = 64
-"""Questions that a session may have open; more are answered with ``busy``."""
+"""The maximum number of open queries per session. Further ones are refused with ``busy``."""
 _MOST_WAIT_MS: Final = 20_000
-"""Longest time for which a question for events waits."""
+"""The longest time for which a query waits for events."""
 _PATIENCE_S: Final = 5.0
 """How long to wait for a height that another node has reported, since this one may lag a little."""
 _SHORT_PATIENCE_S: Final = 1.0
 """The shorter wait, when the newest height is an acceptable answer too."""
 _MOST_ARGUMENTS: Final = 16
 _MOST_WORKERS: Final = 2
-"""Questions about past states that are worked out at the same time."""
+"""The maximum number of queries about past states that are computed at once."""
 _OUTCOMES_AT_ONCE: Final = 128
-"""Transactions that are looked up before others get their answers."""
+"""The number of transactions looked up before yielding to other queries."""
 _MOVEMENT: Final = 0
 _EVERYBODY: Final = bytes(32)
 _ANY_BLOCK: Final = b""
@@ -91,10 +91,10 @@ class _State:
 
 
 class Service:
-    """``send`` and ``hang_up`` reach a session; ``deliver`` is told what happens on it. Answers run in ``nursery``.
+    """Answers queries in ``nursery``. ``send`` and ``hang_up`` act on a session, and ``deliver`` takes its events.
 
-    ``on_wait`` is called when a reader begins to wait for new blocks. ``on_failure`` is told when a file cannot be read
-    for a query, and may raise to end the service.
+    ``on_wait`` is called when a reader begins to wait for new blocks. ``on_failure`` is called when a file cannot be
+    read for a query, and may raise to end the service.
     """
 
     def __init__(
@@ -389,4 +389,4 @@ _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "at": (3, Service._at),
     "retired": (2, Service._retired),
 }
-"""kind -> (number of arguments, the function)."""
+"""By query kind: the number of arguments, and the function that answers."""

@@ -1,4 +1,5 @@
-"""The index of a node: each account's events, every row as each block left it, and the place of each transaction.
+"""The index of a node: each account's events, every row as each block left it, and the *place* (height and index) of
+each transaction.
 
     blocks      height -> block, time, and the outcome of its transactions
     headers     height -> header, and the evidence for the records that the block retired
@@ -12,7 +13,7 @@ All of it follows from the block log, so writes do not wait for the disk: after 
 an earlier height. A file that is damaged (DamagedStore, ``clear``), of an unknown format or of another network is
 rebuilt. The old one moves to a folder ``damaged-N``, since the blocks that it was made from may be pruned or lost.
 
-**Places** are spread evenly, so a row for each would cost a page for each. Every 4,096 of
+**Places** have uniformly distributed keys, so one SQL row for each would cost one page write for each. Every 4,096 of
 them become a run of 256 lists, by their first 8 bits. 16 runs are merged into one of 4,096 lists, by 12 bits, and 16 of
 those into one of 65,536 lists. So a list has about 16 places, and there are few runs to search.
 
@@ -61,7 +62,7 @@ __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 _GATHERED: Final = 4_096
 """The number of transactions that are found by scanning their blocks before they are written as a run."""
 _MERGED: Final = 16
-"""Runs that are merged into one."""
+"""The number of runs that are merged into one."""
 _BITS: Final = (8, 12, 16)
 """The leading bits of an identifier that select its list in a run. The largest runs, of a million transactions, are not
 merged, because that would delay event streams."""
@@ -70,10 +71,10 @@ _WRITER_CACHE_KIB: Final = 16_384
 _MAX_SUBTREES: Final = 1_024
 """An estimate of a market's number of subtrees. It only determines when their segment ends."""
 _RECENT_MS: Final = 3_600_000
-"""For how long, by the time of blocks, a reader can rely on the rows of ``RECENT``."""
+"""How long the rows of ``RECENT`` stay available, in block time."""
 _PRUNED_BLOCKS: Final = 64
 _PRUNED_ROWS: Final = 20_000
-"""The most that one step of pruning deletes."""
+"""The maximum number of rows that one step of pruning deletes."""
 _UNLISTED: Final = f"""
 SELECT listed, (SELECT total(length(ids)) / 32 FROM blocks WHERE height > listed)
     + (SELECT total(length(data)) / {PLACE_BYTES} FROM gathered)
@@ -97,7 +98,10 @@ class Index(IndexReader):
     """The file, open for writing. ``notes`` say why an earlier one was set aside."""
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
-        """DirectoryInUse while another process has the folder; StorageFailed where it cannot be written."""
+        """Open the index.
+
+        Raises DirectoryInUse while another process has the folder, and StorageFailed if it cannot be written.
+        """
         self.path = path = folder / INDEX_FILE
         self.notes: list[str] = []
         with told(path):
@@ -206,7 +210,7 @@ class Index(IndexReader):
                 self._forget_recent(histories[-1].time_ms - _RECENT_MS)
 
     def _write_records(self, histories: Sequence[History], packed: Sequence[Packed]) -> bool:
-        """Return whether the log was flushed."""
+        """Write the blocks' packed records. Return whether the log was flushed."""
         spaces: defaultdict[int, list[bytes]] = defaultdict(list)
         counts = {ROOTS: ROOTS, SUBTREES: _MAX_SUBTREES}
         for history, own in zip(histories, packed, strict=True):
@@ -256,7 +260,10 @@ class Index(IndexReader):
         self._unlisted = listed, gathered
 
     def _add_run(self, listed: int, height: int) -> None:
-        """Make a run of the transactions and marks above the height ``listed``, and merge runs if there are many."""
+        """Write a run with the places of the transactions and marks above the height ``listed``.
+
+        Merge runs once there are enough.
+        """
         gathered = self._writer.execute("SELECT height, ids FROM blocks WHERE height > ?", (listed,))
         places = [_places_of(ids, at) for at, ids in gathered if ids]
         places += [data for (data,) in self._writer.execute("SELECT data FROM gathered")]
@@ -276,7 +283,7 @@ class Index(IndexReader):
             self._writer.execute("DELETE FROM runs WHERE bits = ?", (bits,))
 
     def _write_run(self, bits: int, height: int, parts: Iterable[bytes]) -> None:
-        """``parts`` are places, each with all of some lists."""
+        """Write a run of places. Each of the ``parts`` holds some complete lists."""
         run = self._writer.execute("INSERT INTO runs (bits, height) VALUES (?, ?)", (bits, height)).lastrowid
         for part in parts:
             # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
@@ -286,7 +293,7 @@ class Index(IndexReader):
     # --- pruning ------------------------------------------------------------------------------------------------------
 
     def prune(self, base: int) -> bool:
-        """Take one bounded step towards an index that begins with the state at a height. Return whether it did any.
+        """Take one bounded step of pruning the history before the height ``base``. Return whether there was work.
 
         The blocks go first, so that readers get Pruned before anything that they need is deleted.
         """
@@ -337,7 +344,7 @@ def _places_of(ids: bytes, height: int) -> bytes:
 
 
 def set_index_aside(folder: Path) -> Path:
-    """Move an index that nobody has open into a new folder, and return that."""
+    """Move a closed index into a new folder, and return that folder."""
     with told(folder):
         return set_aside(folder, [f"{INDEX_FILE}{suffix}" for suffix in ("", "-wal", "-shm")])
 

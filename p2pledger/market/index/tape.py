@@ -17,11 +17,11 @@ from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 
 MAX_BAR_WORK: Final = 1_000_000
-"""For one page of bars. A trade costs 1."""
+"""The work limit for one page of bars. A trade costs 1."""
 _BLOCK_WORK: Final = 25
 _INTERVALS_S: Final = (1, 5, 15, 60, 300, 900, 3_600, 14_400, 86_400, 604_800)
 _CURSOR: Final = Struct(">QI")
-"""A height and a place in its tape. A page has the trades before them."""
+"""A cursor: a height and a position in that block's trades. A page has the trades before it."""
 
 
 def book_trades(index: IndexReader, read: Reading, fields: Fields) -> BookTrades:

@@ -56,7 +56,10 @@ def _records(table: int, pages: Iterable[list[tuple[bytes, int, bytes]]]) -> Ite
 
 
 def _add_prefix_marks(queries: Queries, used: set[int]) -> None:
-    """Format 5 marked the first digits of only one kind of retired record in each table."""
+    """Add the marks that format 5 lacks.
+
+    It marked the first digits of only one kind of retired record in each table.
+    """
     retiring = {each.row.table for each in RETENTIONS}
     tables = {table for table in used & retiring if len(marks.PREFIXES.get(table, ())) > 1}
     sql = "SELECT height, retirement FROM headers WHERE height > ? AND length(retirement) ORDER BY height LIMIT 16"
