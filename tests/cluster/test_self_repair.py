@@ -18,8 +18,10 @@ from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.server import scrubbing
 from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber
+from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.oversight.verification.stores import audit_directory
 from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.test_local import trade
 from tests.sizes import sized
@@ -138,3 +140,23 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
 
         async with Cluster(directory=tmp_path, processes=PROCESSES) as cluster, under_load(cluster):
             assert [node.votes for node in cluster.ps()] == [True] * 4
+
+
+async def test_validators_repair_each_other_in_a_closed_network(tmp_path: Path) -> None:
+    async with Cluster(2, seed=7, directory=tmp_path, processes=False, index=False) as cluster:
+        name, people = cluster.nodes[0], cluster.consortium
+        async with cluster.connect("broker-1", name) as client:
+            height = await trade(cluster, client, 1)
+            for keeper in ("CCDC", "CSDC"):
+                own = people.account(keeper)
+                claims = [TrustIssuer(own, READERS, own, True), IssueClaim(own, own, READERS, ENTITLED)]
+                (await client.transact(claims, own, [people.keypair(keeper)])).check()
+            await trade(cluster, client, 1)
+            with pytest.raises(RequestFailed, match="whole batches"):
+                await client.batch(bytes(32))
+            await trio.to_thread.run_sync(damage, folder := tmp_path / "nodes" / name, height, random.Random(1))
+            with pytest.raises(RequestFailed, match="is damaged"):
+                await client.block(height)
+        with trio.fail_after(PATIENCE_S):
+            await until(lambda: events(folder, "repaired") or events(folder, "store_damaged"))
+    assert (await trio.to_thread.run_sync(audit_directory, tmp_path))[2] == []
