@@ -31,7 +31,10 @@ _LIMITS: Final = core.Limits(100_000, 256, 16, 65_536, 100_000)
 
 
 class Chain:
-    """``roles`` names the members. Among them are csdc and icbc, who keep the registers CSDC and ICBC."""
+    """A ledger whose members are named by ``roles``.
+
+    They include csdc and icbc, who keep the registers CSDC and ICBC.
+    """
 
     def __init__(self, roles: Mapping[str, tuple[str, ...]]) -> None:
         self._keys = {name: Keypair.from_seed(sha256(name.encode()).digest()) for name in roles}

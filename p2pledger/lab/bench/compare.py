@@ -58,14 +58,14 @@ _LOAD: Final = dict.fromkeys(("workload", "seconds", "warmup_s", "limit_s")) | {
 _LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
 _FAILED: Final = "failed_share"
 _EXPECTED: Final = "expected_share"
-"""The refusals among the transactions that ended as the workload expected. Throughput does not count them."""
+"""The share of refusals among the transactions that ended as the workload expected. Throughput does not count them."""
 _FLAGS: Final = ("saturated", "sustained")
-"""They have a line only where the two rows disagree."""
+"""The boolean columns. They are shown only if the two rows disagree."""
 _WEIGHTS: Final = {"p99_ms": 0.5, _FAILED: 0.5} | dict.fromkeys(_FLAGS, 0.2)
-"""One stall moves these figures. At full weight, their noise would hide changes of the others."""
+"""Lower weights for the figures that a single stall moves. At full weight, their noise would hide other changes."""
 _ALL_ROWS: Final = "all rows"
 FEW_FAILURES: Final = 0.01
-"""A share of the load whose loss does not flatter the latency of the rest."""
+"""The largest share of failed transactions that does not bias the latency of the rest."""
 
 
 @dataclass(frozen=True, slots=True)

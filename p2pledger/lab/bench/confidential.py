@@ -48,7 +48,10 @@ _FILE_HEAD: Final = b"p2pledger confidential legs 1\n"
 
 @dataclass(frozen=True, slots=True)
 class ConfidentialRun:
-    """``trades_per_s`` counts up to the last receipt. ``validator_cpu_ms`` is one validator's mean time for a trade."""
+    """The result of a run.
+
+    ``trades_per_s`` counts up to the last receipt. ``validator_cpu_ms`` is one validator's mean time for a trade.
+    """
 
     submitted: int
     settled: int
@@ -60,7 +63,7 @@ class ConfidentialRun:
 
 
 def _seed(*words: object) -> bytes:
-    """All secrets of the benchmark are public, so that a file of proofs serves every run."""
+    """Derive a seed from words. The benchmark's secrets are public, so that one file of proofs serves every run."""
     return sha256(repr(words).encode()).digest()
 
 
@@ -106,7 +109,7 @@ def _read_legs(path: Path) -> list[TransferNotes]:
 
 
 def _prepare(prover: _Prover, wanted: int, path: Path | None, say: Callable[[str], None]) -> list[TransferNotes]:
-    """Return so many legs. The file gains each one that it lacks at once, so an interrupted run loses none."""
+    """Return ``wanted`` legs. Each new one is appended to the file at once, so an interrupted run loses none."""
     legs = _read_legs(path) if path and path.exists() else []
     if len(legs) < wanted:
         say(f"proving {wanted - len(legs):,} legs")

@@ -48,7 +48,7 @@ KINDS: Final[dict[str, Callable[[int], Terms]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Projected:
-    """``contracts`` of one kind gave so many ``events`` in so many seconds of one core."""
+    """The result for one kind of contract: the number of ``contracts`` and ``events``, and the seconds of one core."""
 
     kind: str
     contracts: int

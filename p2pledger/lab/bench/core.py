@@ -1,13 +1,14 @@
-"""Measures the core beside every peer that is installed: ``p2pledger bench core``.
+"""Benchmarks the core against every installed peer library: ``p2pledger bench core``.
 
-How it is measured. Everything runs in one thread, through the Python API, over input from fixed seeds. The contenders
-run in alternation, once in each round, so that other load or a falling clock rate affects them all alike. Times are the
-processor time of the thread (``time.thread_time``), so waiting for the processor does not count; what others do to the
-caches and the memory does. Minimum and median of the rounds are kept, ratios are of medians. A *canary*, one fixed loop
-of plain Python, is timed in every round as well: if its median is far from its minimum, or from what it was elsewhere,
-the machine was not itself.
+Everything runs in one thread, through the Python API, on input from fixed seeds. The contenders run in alternation,
+once per round, so that other load or a falling clock rate affects all alike. Times are the thread's processor time
+(``time.thread_time``): waiting for the processor does not count, but contention for caches and memory does. The minimum
+and the median of the rounds are kept, and ratios compare medians.
 
-Peers that check signatures one by one are timed over some of the signatures and told per signature.
+Every round also times a *canary*, a fixed loop of plain Python. If its median is far from its minimum, or from its
+value in other runs, the machine was disturbed.
+
+Libraries that verify signatures one by one are timed on a subset, and reported per signature.
 """
 
 from __future__ import annotations
@@ -41,12 +42,12 @@ WIDTHS: Final = {1: 32, 2: 16, 3: 48, 4: 80, 8: 40}
 ASSET: Final = b"DE0005140008CSDC"
 CASH: Final = b"CNY".ljust(12, b"\0") + b"ICBC"
 PEER_SIGNATURES: Final = 200
-"""Signatures over which the peers that check one by one are timed."""
+"""The number of signatures for timing the libraries that verify one by one."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Nanoseconds an item: the fastest round, and the one in the middle."""
+    """Nanoseconds per item, in the fastest and in the median round."""
 
     name: str
     minimum_ns: float
@@ -108,7 +109,7 @@ Contender = tuple[str, int, Callable[[], Any]]
 
 
 def describe() -> Environment:
-    """This machine, this build, and which peers are installed."""
+    """Describe this machine, this build and the installed peer libraries."""
     return Environment(
         cpu=cpu_model(),
         level=core.level(),
@@ -122,7 +123,7 @@ def describe() -> Environment:
 
 
 def measure(amounts: Amounts, only: str = "", levels: Sequence[str] = ()) -> Iterator[Figure]:
-    """The figures, as they are ready. only: the sections whose name contains it; levels: all if none is given."""
+    """Yield each figure when it is ready. ``only`` selects sections by a substring; empty ``levels`` means all."""
     before = core.level()
     try:
         for name, section in SECTIONS.items():
@@ -168,7 +169,10 @@ def _at_levels(
     target: float | None = None,
     targets: dict[str, float] | None = None,
 ) -> Iterator[Figure]:
-    """One figure for each level, all of them and the peers in the same rounds; ``target`` is for the best level."""
+    """Time all levels and the peers in the same rounds, and yield a figure per level.
+
+    ``target`` is for the best one.
+    """
     ours: list[Contender] = [(level, items, _at_level(level, work)) for level in levels]
     timings = _timings(rounds, [*ours, *peers])
     for level, timing in zip(levels, timings, strict=False):
@@ -501,7 +505,7 @@ def _signed_batch(count: int, accounts: int) -> tuple[bytes, dict[int, bytes]]:
 
 
 def _filled(accounts: int, keys: dict[int, bytes], assets: Sequence[bytes] = (ASSET,)) -> core.Version:
-    """A state where every account holds the assets; keys by account, others have keys that nobody can use."""
+    """Return a state where every account holds the assets. Accounts that are not in ``keys`` get unusable keys."""
     branch = core.empty_state(WIDTHS).branch()
     for asset in assets:
         branch.put(2, asset, _pack([1, 0, 0, 0, bytes(32), 0, 0, "asset"]))

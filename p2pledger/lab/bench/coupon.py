@@ -1,8 +1,8 @@
-"""A coupon and a redemption for many holders: how long their blocks take, and what else moves meanwhile.
+"""Times the blocks of a coupon and a redemption for many holders, and the transfers that run meanwhile.
 
-The ledger alone is measured, in processor time: each block is executed, with the root after it. Half of the units of
-every hundredth holder are pledged. While the holders are written down, transfers of the bond are executed by the rules
-in Python and not in bulk: some are measured between these blocks, and as many again when it is over.
+Only the ledger is measured, in processor time: each block's execution and its state root. Every hundredth holder has
+pledged half of its units. While the holders are being recorded, transfers of the bond go through the Python rules
+instead of the bulk path. Some transfers are timed between these blocks, and as many again afterwards.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Phase:
 
 
 class _Ledger(Chain):
-    """A bond in the hands of many, whose issuer has announced a coupon and paid it in."""
+    """A ledger with a widely held bond, whose issuer has announced and funded a coupon."""
 
     def __init__(self, holders: int) -> None:
         super().__init__(_NAMES)
@@ -87,7 +87,7 @@ class _Ledger(Chain):
         return row
 
     def call(self, holders: int, time_ms: int) -> None:
-        """Announces the redemption for the next day, and pays it in."""
+        """Announce the redemption for the next day, and fund it."""
         day, amount = time_ms // DAY_MS, holders * _UNITS * 100
         self._action = replace(
             self._action,
@@ -110,7 +110,7 @@ class _Ledger(Chain):
 
 
 def measure(holders: int, transfers: int) -> Iterator[Phase]:
-    """Pays a coupon to that many holders, and redeems them. Each block between has that many transfers of the bond."""
+    """Pay a coupon to ``holders`` holders, then redeem the bond. Each block in between has ``transfers`` transfers."""
     ledger = _Ledger(holders)
     record_ms = ledger.action.record_ms
     writing, trading = [], []

@@ -22,14 +22,14 @@ __all__ = ["CreditDesk"]
 
 
 class CreditDesk(VenueDesk):
-    """Sets the limits in a world that is open already, signs the trades, and counts again what they freed."""
+    """Sets the limits in an opened world, signs the trades, and recounts what they freed."""
 
     @cached_property
     def _given(self) -> Counter[tuple[str, str]]:
         return Counter()
 
     async def prepare(self) -> None:
-        """P2PLedgerError where the ledger refuses something."""
+        """Set the limits. Raises P2PLedgerError if the ledger refuses an operation."""
         world, money = self._world, self._world.moneys[0][0]
         await self._open_market()
         limits = []

@@ -54,9 +54,9 @@ def script_of(name: str) -> Script | None:
 
 
 def digest_of(name: str) -> str:
-    """Return the digest of a user's workload: of its trades, or of its function's name and file.
+    """Return a digest that identifies a user's workload. It covers the trades, or the function's name and file.
 
-    It is empty for a built-in workload, and for one that cannot be read, which the run reports.
+    The digest is empty for a built-in workload. It is also empty for an unreadable one; the run reports that error.
     """
     (kind, _, rest), (module, _, function) = name.partition(":"), name.rpartition(":")
     if not (module and function):
@@ -75,7 +75,7 @@ def digest_of(name: str) -> str:
 
 
 def trades_of(name: str, world: World, dice: random.Random, count: int) -> Iterator[Trade]:
-    """The first ``count`` trades that the function of this name gives. InvalidInput says where it went wrong."""
+    """Yield the first ``count`` trades of the named function. Raises InvalidInput with the location of any error."""
     module, _, function = name.rpartition(":")
     with user_code(name):
         found = _function_of(module, function)
@@ -114,7 +114,7 @@ def _function_of(module: str, name: str) -> Callable[..., Any]:
 
 
 def _module_of(name: str) -> ModuleType:
-    """A module that Python finds from the present folder on, or a file."""
+    """Import a module by name, searching from the current folder, or load it from a file."""
     if not name.endswith(".py"):
         if str(Path.cwd()) not in sys.path:
             sys.path.insert(0, str(Path.cwd()))

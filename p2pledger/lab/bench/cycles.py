@@ -34,7 +34,10 @@ _PER_BLOCK: Final = 2_000
 
 
 def measure(instructions: int, members: int, securities: int, short: int) -> Iterator[Phase]:
-    """Entering, each phase of the close, and the whole close. A block counts for the phase that it began in."""
+    """Yield the times of entering, of each phase of the close, and of the whole close.
+
+    A block counts for the phase in which it began.
+    """
     names = [f"member-{number}" for number in range(members)]
     accounts, dice = [account_named(name) for name in names], random.Random(0)
     isins = (f"DE{number:09}{digit}" for number in count() for digit in range(10))
@@ -87,7 +90,7 @@ def _market(names: Sequence[str], assets: Sequence[bytes]) -> Chain:
 
 
 def _send(chain: Chain, operations: Sequence[Operation], *signers: str) -> list[float]:
-    """One transaction each; the processor time of each block."""
+    """Send each operation in its own transaction. Return the processor time of each block."""
     return [
         chain.block(START_MS, [chain.signed(each, *signers) for each in operations[first : first + _PER_BLOCK]])[1]
         for first in range(0, len(operations), _PER_BLOCK)

@@ -64,7 +64,10 @@ class Cost:
 
 @dataclass(frozen=True, slots=True)
 class Day:
-    """``costs`` names the ways that the ledger ran. The other ``ways`` are modelled."""
+    """The results of a day.
+
+    ``costs`` has the settlement methods that the ledger ran; the other ``ways`` are modelled.
+    """
 
     members: int
     trades: int
@@ -81,7 +84,10 @@ class Day:
 def measure(
     folder: Path, members: Sequence[int], *, every_minutes: int, limit: int, seed: int, say: Callable[[str], None]
 ) -> Iterator[Day]:
-    """The day for each number of members. InvalidInput for a tape that has no trades, or more than one day."""
+    """Yield the day's results for each number of members.
+
+    Raises InvalidInput if the tape has no trades, or spans several days.
+    """
     bars, without_a_unit = bars_of(folder, limit)
     decimals = max((bar.decimals for bar in bars), default=0)
     for count in members:
@@ -141,7 +147,7 @@ def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int)
 
 
 def _minute(bar: Bar) -> int:
-    """Trades of 23:59 count for 23:58, so that a cycle can close after them."""
+    """Return a bar's minute. Trades of 23:59 count for 23:58, so that a cycle can close after them."""
     try:
         clock = time.strptime(":".join(bar.time.partition(" ")[2].split(":")[:2]), "%H:%M")
     except ValueError:
@@ -155,7 +161,7 @@ def _time_ms(minute: int) -> int:
 
 
 class _Run:
-    """A ledger of its own for one way. ``cycles``: the minute of each close -> its trades."""
+    """A separate ledger for one settlement method. ``cycles`` maps the minute of each close to its trades."""
 
     def __init__(
         self, names: list[str], trades: list[Trade], cycles: dict[int, list[Trade]], decimals: int, *, is_net: bool

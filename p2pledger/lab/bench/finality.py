@@ -2,8 +2,8 @@
 
 Each offered rate is run several times, each time in a fresh process with a fresh cluster, and the rates alternate, so
 that changes on the machine affect all of them alike. Latencies of the runs of one rate are merged; the intervals come
-from drawing whole runs. A rate of which one run was not correct, or of which the generator itself was too late in half
-of the runs or more, has no figures: the row says what was wrong instead.
+from drawing whole runs. A rate has no figures if one of its runs was incorrect, or if the generator was late in at
+least half of them. Its row gives the reason instead.
 
 Where a node keeps an index, a row also says whether its rate is *sustained*, by the ledger and by the index.
 """
@@ -42,9 +42,9 @@ COLUMNS: Final = (
 """Fields of a row, in their order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
 _MAX_INDEX_LAG_S: Final = 3.0
-"""An index that keeps up still lets up to 64 blocks gather, and then takes nearly as long to write them."""
+"""The largest lag of an index that keeps up: it lets up to 64 blocks gather, and needs nearly as long to write them."""
 _MAX_BACKLOG_GROWTH: Final = 0.02
-"""As a share of the offered rate."""
+"""The largest backlog growth of a sustained run, as a share of the offered rate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ def finish(results: Results, more: Mapping[str, Any] | None = None) -> None:
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """One row for each way of arrival, in the order in which they first came."""
+    """Return one row for each arrival pattern, in order of first appearance."""
     return [_row(group) for group in _by_arrivals(runs)]
 
 

@@ -1,9 +1,9 @@
-"""How fast payloads reach every node, over size and rate: ``p2pledger bench gossip``.
+"""Measures how fast payloads reach every node, by size and rate: ``p2pledger bench gossip``.
 
-Each load (a size and an arrival pattern) is run several times, each time in a fresh process, and the loads alternate. A
-load is *sustained* if the backlog, what was due and had not reached everybody, did not grow: the upper bound at 95 % of
-its slope is at most 1 % of the offered rate, in most runs. The generator shares the process with the nodes, so it may
-be late itself; latencies count from the moment that was meant, so this is in them.
+Each load (a size and an arrival pattern) is run several times, each time in a fresh process, and the loads alternate.
+The backlog is the payloads that are due and have not reached all nodes. A load is *sustained* if, in most runs, the 95
+% upper bound of the backlog's slope is at most 1 % of the offered rate. The generator shares the process with the
+nodes, so it may be late. Latencies count from the scheduled time, and so include that delay.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ def measure_gossip(settings: Settings, folder: Path, progress: Progress) -> Resu
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """One row for each load, in the order in which they first came."""
+    """Return one row for each load, in order of first appearance."""
     groups: dict[tuple[int, str], list[Mapping[str, Any]]] = {}
     for run in runs:
         groups.setdefault((run["plan"]["size_bytes"], run["plan"]["arrivals"]), []).append(run)

@@ -1,13 +1,12 @@
 """One measured run of gossip between nodes, over real sockets.
 
-N nodes in one process, each with a key, a port, sessions of mutual TLS 1.3 with the others, and the relay of the
-product (``network/relay.py``): nothing is left out but the ledger. Nodes take turns to publish; payloads are random
-bytes of a given size. Arrivals are open-loop: a payload is late from the moment at which it was due, whatever held it
-up. It counts as delivered when *all* other nodes have it, whole and unchanged (its bytes are compared by their hash);
-its latency is that of the last node.
+N nodes run in one process. Each has a key, a port, mutual TLS 1.3 sessions with the others, and the product's relay
+(``network/relay.py``); only the ledger is left out. The nodes take turns to publish random payloads of a given size.
+Arrivals are open-loop: latency counts from the time at which a payload was due. A payload is delivered when *all* other
+nodes have it unchanged (compared by hash), and its latency is that of the last node.
 
-What limits this figure is one process: it does the work of N nodes, and every byte is encrypted and decrypted for each
-of them. Loopback has neither distance nor loss.
+The single process limits the result: it does the work of N nodes, and encrypts and decrypts every byte for each.
+Loopback has no distance and no loss.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ _NETWORK: Final = sha256(b"p2pledger bench gossip").digest()
 
 @dataclass(frozen=True, slots=True)
 class SpreadPlan:
-    """What to run. ``degree``: neighbours of each node, 0 for everybody; then payloads are not relayed."""
+    """The plan of a run. ``degree`` is the number of neighbours per node; 0 means a full mesh, without relaying."""
 
     nodes: int = 8
     degree: int = 0
@@ -63,7 +62,7 @@ class SpreadPlan:
     seed: int = 1
 
     def check(self) -> SpreadPlan:
-        """InvalidInput where it cannot be run."""
+        """Return the plan if it can be run. Raises InvalidInput."""
         if not _NUMBER_BYTES < self.size_bytes <= MAX_PAYLOAD_BYTES:
             raise InvalidInput(f"a payload must have {_NUMBER_BYTES + 1} to {MAX_PAYLOAD_BYTES:,} bytes", code="usage")
         if self.nodes < 2 or not (self.degree == 0 or 2 <= self.degree < self.nodes) or self.degree % 2:
@@ -92,7 +91,9 @@ class SpreadPlan:
         return list(Arrivals.parse(self.arrivals).due_s(self.seconds, self.seed)) or [0.0]
 
     def edges(self) -> list[tuple[int, int]]:
-        """Who has a session with whom: everybody, or a ring with random chords that give each node its degree."""
+        """Return the pairs of connected nodes: a full mesh, or a ring with random chords that give each node its
+        degree.
+        """
         count = self.nodes
         if not self.degree:
             return [(i, j) for i in range(count) for j in range(i + 1, count)]
@@ -174,7 +175,7 @@ class _Node:
         self.flush()
 
     async def wait_sessions(self, count: int) -> None:
-        """Until so many sessions are open."""
+        """Wait until ``count`` sessions are open."""
         while len(self.links.sessions) < count:
             self.changed = trio.Event()
             await self.changed.wait()
@@ -230,7 +231,7 @@ def _now_ms() -> int:
 
 
 async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
-    """Runs a plan. P2PLedgerError where the nodes do not find each other."""
+    """Run a plan. Raises P2PLedgerError if the nodes cannot connect."""
     plan.check()
     moments = plan.moments()
     first = sum(moment < plan.warmup_s for moment in moments)

@@ -1,13 +1,12 @@
 """A mergeable latency histogram with three significant digits, which also counts samples that never ended.
 
-Theory. A percentile of latencies is only honest if everything that was due is in it. What was given up, or had not
-ended when the run did, took at least as long as was waited for; left out, it would make a slow system look fast. So a
-histogram has a *limit*: what took longer, and what never came, is counted as *over the limit*, above every number. A
-percentile that falls there is not a number but "> limit".
+A latency percentile must include every request that was due. Leaving out those that were abandoned or unfinished would
+make a slow system look fast. So a histogram has a *limit*. Samples that took longer or never ended count as *over the
+limit*, above every number. A percentile that falls among them is reported as "> limit".
 
-Buckets are those of the HDR histogram (Gil Tene): below 2,048 microseconds each has its own; from there on each power
-of two is divided into 1,024, so a bucket is never wider than a thousandth of its values. Runs are merged by adding the
-counts, which is exact; averaging percentiles of runs is not done anywhere.
+The buckets are those of the HDR histogram (Gil Tene). Below 2,048 microseconds each value has its own. Above, each
+power of two is divided into 1,024, so no bucket is wider than a thousandth of its values. Runs are merged exactly, by
+adding the counts. Percentiles are never averaged.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ _RARE_SAMPLES: Final = 10_000
 
 
 def bucket_of(microseconds: int) -> int:
-    """The number of the bucket of a value that is not negative. Greater values are never in lower buckets."""
+    """Return the bucket number of a non-negative value. The mapping is monotonic."""
     if microseconds < _EXACT:
         return microseconds
     shift = microseconds.bit_length() - _EXACT.bit_length() + 1
@@ -40,7 +39,7 @@ def bucket_of(microseconds: int) -> int:
 
 
 def ceiling_of(bucket: int) -> int:
-    """The greatest value in a bucket: what a percentile that falls there is said to be."""
+    """Return the greatest value in a bucket, which is reported for a percentile that falls into it."""
     if bucket < _EXACT:
         return bucket
     shift, place = divmod(bucket - _EXACT, _HALF)
@@ -49,7 +48,7 @@ def ceiling_of(bucket: int) -> int:
 
 @dataclass(slots=True)
 class Histogram:
-    """Counts of latencies in microseconds. What took longer than ``limit_us`` is in ``over`` and in no bucket."""
+    """Counts of latencies in microseconds. Samples above ``limit_us`` are counted in ``over``, not in a bucket."""
 
     limit_us: int
     over: int = 0
@@ -60,11 +59,11 @@ class Histogram:
             raise InvalidInput("the limit of a histogram must be positive", code="usage")
 
     def __len__(self) -> int:
-        """All samples, those over the limit among them."""
+        """Return the number of samples, including those over the limit."""
         return self.counts.total() + self.over
 
     def add(self, microseconds: int, count: int = 1) -> None:
-        """Counts a latency. What a clock made negative counts as 0."""
+        """Count a latency. A negative one, caused by a clock, counts as 0."""
         if microseconds > self.limit_us:
             self.over += count
         else:
@@ -82,7 +81,7 @@ class Histogram:
             start = stop
 
     def add_missing(self, count: int = 1) -> None:
-        """Counts what was due and was not seen to end within the limit."""
+        """Count samples that were due and did not end within the limit."""
         self.over += count
 
     @classmethod
@@ -92,7 +91,10 @@ class Histogram:
         return histogram
 
     def merge(self, other: Histogram) -> None:
-        """Adds another run. InvalidInput if it had another limit: what is missing there means something else."""
+        """Add another run's counts.
+
+        Raises InvalidInput if its limit differs, since the counts over the limit would not be comparable.
+        """
         if other.limit_us != self.limit_us:
             raise InvalidInput(
                 "histograms of different limits cannot be merged",
@@ -103,11 +105,10 @@ class Histogram:
         self.over += other.over
 
     def percentile_us(self, share: float) -> int | None:
-        """The least value that at least this share of all samples does not exceed (nearest rank), rounded up to the
-        end of its bucket; None where it is over the limit.
+        """Return the nearest-rank percentile, rounded up to the end of its bucket; None if it is over the limit.
 
-        InvalidInput without samples, for a share outside of (0, 1], and for 99.9 % or more of under 10,000 samples:
-        such a figure would be the accident of a few.
+        Raises InvalidInput if there are no samples, or if the share is outside (0, 1]. It also does so for 99.9 % or
+        more of fewer than 10,000 samples, since a few outliers would decide that figure.
         """
         total = len(self)
         if not 0 < share <= 1:
@@ -129,7 +130,9 @@ class Histogram:
         return None
 
     def text(self, share: float) -> str:
-        """A percentile in milliseconds for people: ``12.3``, ``> 5000`` over the limit, ``-`` where none is told."""
+        """Format a percentile in milliseconds: ``12.3``, ``> 5000`` if over the limit, or ``-`` if
+        it is unavailable.
+        """
         try:
             value = self.percentile_us(share)
         except InvalidInput:
@@ -144,20 +147,20 @@ class Histogram:
         return text if text.startswith(">") else float(text)
 
     def curve(self) -> Iterator[tuple[int, float]]:
-        """(microseconds, share of all samples that are not above it), ascending: the distribution, for plots."""
+        """Yield the cumulative distribution for plots, as ascending (microseconds, share of samples at or below)."""
         total, seen = len(self), 0
         for bucket in sorted(self.counts):
             seen += self.counts[bucket]
             yield min(ceiling_of(bucket), self.limit_us), seen / total
 
     def encode(self) -> bytes:
-        """Canonical: equal histograms have equal bytes."""
+        """Return the canonical encoding: equal histograms have equal bytes."""
         rows = tuple((bucket, count) for bucket, count in sorted(self.counts.items()) if count)
         return encode((1, self.limit_us, self.over, rows))
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """PeerFault where these are not the bytes of a histogram."""
+        """Decode a histogram. Raises PeerFault for invalid bytes."""
         values: Value = decode(data, limit_bytes=_MOST_BYTES, what="histogram")
         fields = Fields(values, what="histogram", count=4, version=1)
         limit_us, over = fields.integer("limit_us"), fields.integer("over")

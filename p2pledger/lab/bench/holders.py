@@ -33,13 +33,13 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _ISSUER: Final = account_named("csdc")
 _CLAIMS_END_DAYS: Final = 40
-"""By then the rows of a dividend's holders are deleted."""
+"""The days after which the rows of a dividend's holders are deleted."""
 _INDEXED_TOGETHER: Final = 50
 """Blocks in one write, about as many as an index joins when it is behind."""
 
 
 class _Ledger(Chain):
-    """The share in the hands of the register's holders."""
+    """A ledger on which the register's holders own the share."""
 
     def __init__(self, register: Register) -> None:
         super().__init__({"csdc": ("depository", "issuer"), "icbc": ("bank",)})

@@ -42,7 +42,7 @@ RowT = TypeVar("RowT", bound=PartRow)
 _ISSUER: Final = "CSDC"
 _REPLAY_WINDOW: Final = 10_000_000
 _TRANSACTIONS_AT_ONCE: Final = 8
-"""So many full transactions of the opening keep a block well within a view."""
+"""The number of full set-up transactions to send at once. It keeps a block well within a view's timeout."""
 _PATIENCE_S: Final = 1_800.0
 """The longest that an action, or a restart with its replay, may take."""
 _WARM_UP_S: Final = 3.0
@@ -156,7 +156,7 @@ class _Market:
         return register
 
     async def _approach(self, identifier: bytes, seconds: float) -> None:
-        """Set the clocks to so long before an action begins."""
+        """Set the clocks to ``seconds`` before an action begins."""
         async with self._cluster.connect(oversees=True) as client:
             record_ms = (await _row(client, ActionRow, identifier)).record_ms
         await self._cluster.fast_forward(timedelta(milliseconds=record_ms - self.now_ms(), seconds=-seconds))

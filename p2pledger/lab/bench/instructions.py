@@ -1,8 +1,8 @@
 """The workload *thousand-leg*: instructions of a thousand legs, each settled by one operation.
 
-What is measured is the settlement alone. Before the window the instructions are entered in parts, and affirmed by all
-sixteen brokers; each leg gives a little of one security, or of money, from one of them to another. An order is the one
-operation that locks and settles an instruction: a thousand transfers that happen together or not at all.
+Only the settlement is measured. Before the window, the instructions are entered in parts and affirmed by all sixteen
+brokers. Each leg moves a small amount of a security or of money between two of them. An order is the operation that
+locks and settles one instruction: a thousand transfers, all or none.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class _Prepared:
 
 
 class ThousandLegs:
-    """``count`` instructions over a world that is open already."""
+    """Prepares and settles ``count`` instructions in an opened world."""
 
     def __init__(self, cluster: Cluster, world: World, count: int, seed: int) -> None:
         self._cluster = cluster
@@ -62,7 +62,7 @@ class ThousandLegs:
         self._prepared: list[_Prepared] = []
 
     async def prepare(self, progress: Progress) -> None:
-        """Enters and affirms all of them. P2PLedgerError where the ledger refuses one: that is a bug of this file."""
+        """Enter and affirm all instructions. Raises P2PLedgerError if the ledger refuses one, which is a bug here."""
         async with self._cluster.connect() as client:
             head = await client.status()
             self._valid_until = head.final_height + self._cluster.genesis.parameters.replay_window * 9 // 10
@@ -78,7 +78,7 @@ class ThousandLegs:
                 self._prepared.append(prepared)
 
     def orders(self) -> Iterator[Order]:
-        """One for each instruction: the operation that settles it."""
+        """Yield for each instruction the order that settles it."""
         for number, prepared in enumerate(self._prepared):
             by = BROKERS[number % len(BROKERS)]
             data, identifier = self._signed((Settle(prepared.id, account_named(by)),), by)

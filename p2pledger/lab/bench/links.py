@@ -1,17 +1,17 @@
 """Checks that shaped links match their manifest, independently of the shaping model: ``p2pledger bench links``.
 
 Every node of the manifest is a set of real sessions (TCP and TLS on 127.0.0.1) in this process, with nothing above
-them. Frames carry the time at which they were handed over; whoever gets them looks at the same clock. So
+them. Frames carry their send time, and the receiver reads the same clock. Two figures are measured:
 
     delay   is the median over small frames, one at a time, on each way from one node to another
     rate    is what arrives in the second half of a flood, so that a connection which begins slowly has begun
 
-and both are held against the numbers in the manifest: latency and half the jitter, bandwidth. Nothing is subtracted:
-what sockets, TLS and the scheduler take is in the figures, and is shown beside them as the delay of a session that is
-not shaped. Five percent of a short delay is less than that; so a delay may be 1 ms off in any case.
+Both are compared with the manifest: latency and half the jitter, bandwidth. Nothing is subtracted: the figures include
+the overhead of sockets, TLS and the scheduler, which is shown as the delay of an unshaped session. That overhead
+exceeds five percent of a short delay, so 1 ms is always tolerated.
 
-Where the kernel can do the same (netem for delays, tbf for rates, in a network namespace of its own), sessions that are
-not shaped run over it, and its figures stand beside ours.
+Where the kernel can do the same (netem for delays, tbf for rates, in a network namespace of its own), unshaped sessions
+run over it, and its figures are shown beside ours.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ _LARGEST_FLOOD_BYTES: Final = 8 * 1_048_576
 _MOST_NODES: Final = 12
 _PATIENCE_S: Final = 60.0
 _HEAD: Final = struct.Struct(">BHQ")
-"""Head of a frame: what it is, a number, and nanoseconds when it was handed over."""
+"""A frame's header: its kind, a number, and the send time in nanoseconds."""
 _PROBE, _FLOOD = 0, 1
 _KERNEL_DELAY_MS: Final = 30
 _KERNEL_RATE_MBIT: Final = 20
@@ -81,7 +81,7 @@ _KERNEL_RATE_MBIT: Final = 20
 
 @dataclass(frozen=True, slots=True)
 class DelayFigure:
-    """One way from a node to another, in milliseconds."""
+    """The one-way delay from one node to another, in milliseconds."""
 
     source: str
     target: str
@@ -123,7 +123,10 @@ class RateFigure:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """``bare_ms``: the one-way delay of a session that is not shaped, in the same minute."""
+    """The results for all links.
+
+    ``bare_ms`` is the one-way delay of an unshaped session, measured in the same minute.
+    """
 
     bare_ms: float
     delays: tuple[DelayFigure, ...]
@@ -139,7 +142,7 @@ def _now_ns() -> int:
 
 
 class _Place:
-    """One node: sessions by the names of others, and what came in."""
+    """One node: its sessions by peer name, and the frames that it received."""
 
     def __init__(self, name: str, number: int, topology: Topology | None) -> None:
         self.name = name
@@ -190,7 +193,7 @@ class _Place:
 
 @asynccontextmanager
 async def _places(names: Sequence[str], topology: Topology | None) -> AsyncIterator[list[_Place]]:
-    """Nodes with a session between each two whom the manifest does not cut off."""
+    """Start the nodes, with a session between each pair that the manifest does not disconnect."""
     places = [_Place(name, number, topology) for number, name in enumerate(names)]
 
     def are_apart(one: _Place, other: _Place) -> bool:
@@ -231,7 +234,7 @@ async def _delays(places: Sequence[_Place], samples: int) -> dict[tuple[str, str
 
 
 async def _rate_mbit(places: Sequence[_Place], source: _Place, targets: Sequence[str], rate_mbit: float) -> float:
-    """Flood some others at once, and see how fast the second half of it comes in, at all of them together."""
+    """Flood the targets at once, and return their total receive rate during the second half."""
     total_bytes = min(rate_mbit * 125_000 * _FLOOD_S, _LARGEST_FLOOD_BYTES * len(targets))
     frames = max(8, int(total_bytes / len(targets) / _FLOOD_FRAME_BYTES))
     receivers = [place for place in places if place.name in targets]
@@ -273,7 +276,10 @@ def _floods(topology: Topology, names: Sequence[str]) -> list[tuple[str, tuple[s
 async def measure(
     topology: Topology, *, samples: int = _SAMPLES, tell: Callable[[str], None] = lambda line: None
 ) -> Report:
-    """Delays on all ways and rates of all that the manifest bounds. InvalidInput if it names too few or many nodes."""
+    """Measure all one-way delays, and the rate of every limited link.
+
+    Raises InvalidInput for too few or too many nodes.
+    """
     names = topology.nodes
     if not 2 <= len(names) <= _MOST_NODES:
         raise InvalidInput(f"the manifest names {len(names)} nodes", hint=f"2 to {_MOST_NODES} can be measured here")

@@ -171,7 +171,7 @@ async def measure_load(
 
 
 def _validity_s(plan: Plan, genesis: Genesis) -> float:
-    """Return the time for which a signed transaction is valid if blocks come as fast as they can."""
+    """Return the seconds for which a signed transaction stays valid at the fastest block rate."""
     interval_ms = block_ms(genesis.engine, genesis.parameters)
     if genesis.engine == "simplex":
         interval_ms = plan.parameters.get("block_interval_ms", genesis.parameters.block_interval_ms)
@@ -213,7 +213,10 @@ class _Network:
             raise InvalidInput("there is no member key to sign with", where=str(target.directory), code="no_key")
         self.member = candidates[0]
         self._nodes: list[str] = []
-        """The empty name is an institution's own node, or a validator while that one cannot serve."""
+        """The nodes that receive the load.
+
+        The empty name is an institution's own node, or a validator while that one cannot serve.
+        """
 
     @asynccontextmanager
     async def connect(self, node: str = "") -> AsyncIterator[Client]:
@@ -333,7 +336,7 @@ class _Network:
         return replace(run, cores=cores), start_ms or round(1000 * (load.started_s + offset_s))
 
     async def _follow_height(self, desk: RequestDesk, every_s: float) -> None:
-        """Ask the nodes that take the load, since outcomes tell no height while all transactions are refused."""
+        """Poll the loaded nodes for the height, since outcomes carry none while all transactions are refused."""
         for node in cycle(self._nodes):
             with suppress(*UNREACHABLE), trio.move_on_after(_ANSWER_WITHIN_S) as patience:
                 async with self.connect(node) as client:

@@ -42,7 +42,7 @@ class Machine:
 
 
 def describe_machine(folder: Path) -> Machine:
-    """This machine, seen from a folder on the disk that is measured. It takes as long as 200 writes."""
+    """Describe this machine and the disk that holds the folder. It takes the time of 200 synced writes."""
     fsyncs = fsync_histogram(folder)
     return Machine(
         cpu=cpu_model(),
@@ -86,7 +86,7 @@ def require_memory(setting: str, min_bytes: float) -> None:
 
 
 def fsync_histogram(folder: Path, count: int = _FSYNCS) -> Histogram:
-    """How long it takes to append 4 KiB to a file in this folder and to have them on the disk."""
+    """Measure the latency of appending 4 KiB to a file in this folder and syncing it."""
     histogram = Histogram(_LIMIT_US)
     path = folder / ".fsync-probe"
     with path.open("wb", buffering=0) as file:

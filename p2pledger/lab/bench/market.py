@@ -172,7 +172,7 @@ class Market:
         return self._signed([Instruct(by, salt, Origin.PARTY, other, "", today, today, "", 0, 1, legs)], seller)
 
     def _side(self, seller: str, buyer: str, at: int) -> bytes:
-        """What the seller (0) or the buyer (1) instructs of one and the same trade, for tomorrow."""
+        """Return the seller's (0) or the buyer's (1) instruction for one trade, to settle tomorrow."""
         salt, today = next(self._numbers).to_bytes(16, "big"), _START_MS // DAY_MS
         by, other = ((seller, buyer), (buyer, seller))[at]
         legs = (

@@ -60,7 +60,7 @@ from p2pledger.primitives.text.rates import read_rate
 
 REGULATORS: Final = (MemberPlan("REGULATOR", ("regulator",)), MemberPlan("COURT", ("regulator",)))
 MAX_TRANSACTIONS: Final = 120 * 256 * TRANSACTIONS_PER_ROUND // MIX["repos"]
-"""Each of the 120 pairs of brokers can have 256 open repos."""
+"""The most transactions in a run: each of the 120 pairs of brokers can have 256 open repos."""
 _DEPOSITORY: Final = account_named(DEPOSITORY)
 _INVESTORS_AT_ONCE: Final = 500
 """The number of investors registered at once, which takes well under a view's timeout."""
@@ -74,7 +74,10 @@ _Group = tuple[Sequence[str], list[Operation]]
 
 
 class MarketDesk(OrderFlowDesk):
-    """Call ``open``, then ``prepare``; send ``orders`` while ``run_beside`` runs; then ``recount``."""
+    """Runs the workload.
+
+    Call ``open``, then ``prepare``; send ``orders`` while ``run_beside`` runs; then ``recount``.
+    """
 
     def __init__(self, cluster: Cluster, world: World, seed: int, investors: int) -> None:
         super().__init__(cluster, world, 0, seed)
@@ -320,7 +323,7 @@ class MarketDesk(OrderFlowDesk):
         return faults
 
     async def _share_faults(self) -> list[str]:
-        """Look through the omnibus accounts, as a regulator may."""
+        """Return the errors in the customers' shares of the omnibus accounts, read as a regulator may read them."""
         regulator, wrong = REGULATORS[0].name, 0
         async with self._cluster.connect(regulator) as client:
             for (account, asset), expected in self._shares.items():

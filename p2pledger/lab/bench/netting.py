@@ -1,7 +1,7 @@
 """The workload *netting*: a venue enters trades in a market that nets both legs, and closes a cycle every second.
 
 An order is the transaction that enters a trade, so its latency ends there. The closes run in the same blocks. After the
-window a last cycle closes, and the gate wants every trade settled and every holding right.
+window a last cycle closes, and the correctness check requires every trade to be settled and every holding to be right.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class NettingDesk(VenueDesk):
     _entered = _settled = 0
 
     async def prepare(self) -> None:
-        """P2PLedgerError where the ledger refuses something."""
+        """Set up the market. Raises P2PLedgerError if the ledger refuses an operation."""
         await self._open_market()
         terms = SetNetting(VENUE_ACCOUNT, CALENDAR, NettingMode.BOTH)
         await self._send([self._signed([terms], VENUE.name)], "the netting terms were not set")

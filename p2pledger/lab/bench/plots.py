@@ -1,8 +1,8 @@
-"""Plots as SVG inside of a page: lines over axes, readable in light and dark, without a line of script.
+"""Draws line and bar plots as inline SVG, readable in light and dark themes, without scripts.
 
-Colours are the page's own variables, so that its style decides; every line also has a mark of its own shape and its
-name beside the plot, for those who do not tell colours apart. Names stand in one column, in the order in which the
-lines end and never closer than a line of text; a thin line leads from each to its curve.
+Colours are the page's CSS variables. For colour-blind readers, every line also has its own marker shape and a label
+beside the plot. The labels form one column, in the order of the lines' ends and at least one text line apart. A thin
+leader joins each to its curve.
 """
 
 from __future__ import annotations
@@ -75,7 +75,8 @@ def plot(
     log_y: bool = False,
     limit: tuple[str, float] | None = None,
 ) -> str:
-    """One figure; a sentence where there is nothing to draw. On a logarithmic axis what is not positive is left out.
+    """Return one figure, or a sentence if there is nothing to draw. A logarithmic axis omits values that are not
+    positive.
 
     ``limit`` is the name and the height of a dashed horizontal line.
     """

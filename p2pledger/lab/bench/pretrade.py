@@ -31,7 +31,10 @@ _Columns = tuple[list[bytes], list[bytes], list[int]]
 
 @dataclass
 class Checker:
-    """Give ``run`` to ``run_plan`` as ``meanwhile``. Latencies are of the calls that fell due after the warm-up."""
+    """Makes and times pre-trade checks.
+
+    Pass ``run`` to ``run_plan`` as ``meanwhile``. Only calls due after the warm-up are timed.
+    """
 
     plan: Plan
     checks_per_s: int = 20_000

@@ -1,9 +1,8 @@
 """Gives the load generator scheduling priority when it shares processors with the nodes.
 
-A generator that waits for a node to yield the processor is late, and then its lateness is in the latencies: they would
-be the scheduler's and not the ledger's. A client of its own machine does not wait so. Where the system permits it
-(Linux, to root or with CAP_SYS_NICE) the generator therefore runs at real-time priority while the window is open; what
-it uses is missing to the nodes as before.
+A generator that waits for a processor is late, and the latencies then measure the scheduler instead of the ledger. A
+client on its own machine has no such delay. So the generator runs at real-time priority during the window, if the
+system permits it (Linux, as root or with CAP_SYS_NICE). Its processor time is still taken from the nodes.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ _BANK, _BROKER = account_named("icbc"), account_named("broker")
 _MONEYS: Final = [asset_id(f"{code}@ICBC") for code in ("CNY", "AUD", "CAD", "CHF", "EUR", "GBP", "HKD", "USD")]
 _CASH: Final = _MONEYS[0]
 _ALLOWANCES: Final = tuple(Allowance(money, 1) for money in _MONEYS[:MAX_ALLOWANCES])
-"""Each call has the most allowances, because each one is checked."""
+"""The maximum number of allowances, given to each call because each allowance is checked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,7 @@ class _Ledger(Chain):
         self.block(START_MS, [self.signed(operation, "icbc")])
 
     def add_permissions(self) -> None:
-        """Add as many as a network may have. Each is weighed for every call and payment, and refuses none."""
+        """Add the maximum number of permissions. Each is evaluated for every call and payment, and refuses none."""
         operator, codes = account_named("csdc"), (Transfer.code, CallProgram.code)
         for number in range(MOST_PERMISSIONS):
             denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)

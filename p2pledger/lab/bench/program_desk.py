@@ -48,7 +48,7 @@ class ProgramDesk(VenueDesk):
         return Counter()
 
     async def prepare(self) -> None:
-        """P2PLedgerError where the ledger refuses the program."""
+        """Deploy the program. Raises P2PLedgerError if the ledger refuses it."""
         await self._send([self._signed([self._deployment], BANK)], "the program was not deployed")
 
     def sign(self, trade: Trade) -> Order:

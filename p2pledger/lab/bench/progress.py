@@ -1,4 +1,4 @@
-"""How a measurement tells how far it is."""
+"""The interface through which a measurement reports its progress."""
 
 from __future__ import annotations
 

@@ -1,15 +1,17 @@
 """Measures block propagation on two clocks, and how it depends on block size.
 
-*Data*. Batches are streamed ahead of their ordering. This clock starts with the first byte that any maker sends of any
-batch that a block names, and stops when nodes with X % of the voting weight have found all of them right; S is the
-number of bytes that the batches hold together. *Order*. This clock starts with the first byte of the header, and stops
-when X % have voted for the block, know it to be final, have executed it. The proposer's own weight counts from zero on.
+The *data* clock times the batches, which are streamed ahead of their ordering. It starts with the first byte sent of
+any batch that a block names. It stops when nodes with X % of the voting weight have validated all of them. S is the
+total size of these batches.
 
-Both come from the traces of all nodes (``network/tracing.py``), on one machine and so on one clock. Values of X that
-mean the same number of nodes are told once.
+The *order* clock starts with the first byte of the header. It stops when X % have voted for the block, know it to be
+final, or have executed it. The proposer's own weight counts from the start.
 
-A line is fitted to the times over S by quantile regression; below a *knee* times do not depend on S: there the minimum
-latency dominates. Nothing is said outside of the sizes that were measured.
+Both come from the traces of all nodes (``network/tracing.py``), which share one machine and its clock. Values of X that
+mean the same number of nodes are reported once.
+
+Quantile regression fits a line to the times over S. Below a *knee*, the minimum latency dominates, and times do not
+depend on S. The fit is not extrapolated beyond the measured sizes.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ CLOCKS: Final = ("data", "voted", "final", "executed")
 _LEAST_SIZES: Final = 6
 _LEAST_SPAN: Final = 100
 _SAME_SIZE: Final = 1.2
-"""Ratio up to which two sizes are one: blocks of one capacity are called full from 85 % of it on."""
+"""The largest ratio at which two sizes count as equal, since a block counts as full from 85 % of its capacity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +80,7 @@ def distinct_shares(weights: Mapping[str, int]) -> tuple[int, ...]:
 
 
 def _needed(total: int, share: int) -> int:
-    """The weight that is this share of all of it; at 67 a quorum."""
+    """Return the weight that makes up this percentage of the total; 67 means a quorum."""
     return 2 * total // 3 + 1 if share == 67 else -(-total * share // 100)
 
 
@@ -157,7 +159,7 @@ def _all_checked(timelines: Timelines, name: str, batches: Sequence[bytes]) -> i
 
 
 def _shares(weights: Mapping[str, int], start_us: int, reached: Mapping[str, int | None]) -> dict[int, float]:
-    """Milliseconds from the start until nodes with each share of the weight had come so far."""
+    """Return, for each share of the weight, the milliseconds from the start until that share reached the stage."""
     total = sum(weights.values())
     ordered = sorted((time_us, weights[name]) for name, time_us in reached.items() if time_us is not None)
     found = {}
@@ -183,7 +185,7 @@ class Fit:
     to_bytes: float
 
     def at(self, size_bytes: float) -> float:
-        """InvalidInput outside of what was measured."""
+        """Return the fitted time at this size. Raises InvalidInput outside the measured range."""
         if not self.from_bytes <= size_bytes <= self.to_bytes:
             raise InvalidInput(f"{size_bytes:,.0f} bytes are outside the measured range", code="not_measured")
         return max(self.floor_ms, self.line.at(size_bytes))
@@ -204,8 +206,11 @@ class Fit:
 
 
 def fit_times(points: Sequence[tuple[float, float]], quantile: float = 0.5) -> Fit | None:
-    """The fit of (bytes, milliseconds). None with fewer than six sizes, or where they span less than two decades:
-    then a line would be a guess. Sizes within a fifth of each other are one."""
+    """Fit (bytes, milliseconds) points.
+
+    Return None for fewer than six sizes, or if they span less than a factor of 100. Sizes within a fifth of each other
+    count as one.
+    """
     groups = _groups(points)
     if len(groups) < _LEAST_SIZES or groups[-1][0] < _LEAST_SPAN / _SAME_SIZE * groups[0][0]:
         return None
@@ -241,7 +246,7 @@ def _groups(points: Iterable[tuple[float, float]]) -> list[tuple[float, list[flo
 
 
 def stale_share(informed: Sequence[tuple[float, float]], interval_ms: float, slot_ms: float = 0.0) -> float:
-    """The share of blocks that find a rival, where blocks come by chance, one in ``interval_ms`` on average.
+    """Return the share of blocks that get a rival, if blocks come at random, every ``interval_ms`` on average.
 
     While a share ``1 - I(t)`` of the weight does not know a block that is t old, it goes on building beside it: a rival
     comes with the rate of that share. Over the life of a block the rivals are Poisson with the mean
@@ -250,17 +255,17 @@ def stale_share(informed: Sequence[tuple[float, float]], interval_ms: float, slo
 
     and at least one comes with ``1 - exp(-m)`` (Decker and Wattenhofer 2013, section V, in continuous form).
 
-    Where lots are drawn once in each ``slot_ms`` (pos), at its beginning, only who does not know the block *then* makes
+    Where lots are drawn once in each ``slot_ms`` (pos), at its beginning, only a node that lacks the block *then* makes
     a rival, and the integral becomes a sum over the slots. In the block's own slot all others draw without knowing it.
-    Two that win there are each other's rival, and one of them is in vain: that slot counts half.
+    Two that win there are each other's rival, and one of them is stale: that slot counts half.
 
         m = (slot / interval) (1/2 (1 - I(0)) + sum over k >= 1 of (1 - I(k slot)))
 
     So m does not fall below half a slot's worth, however fast blocks travel. A block is taken to be made when its slot
     begins. ``informed``: (milliseconds, share of weight that knows it from then on), ascending, ending at 1.
 
-    ``interval_ms`` is that of all blocks, rivals too. What the formula leaves out (rivals of rivals, an interval that
-    wavers) is of the order of m squared: nothing at the one per cent for which it is asked.
+    ``interval_ms`` is that of all blocks, rivals too. The formula ignores rivals of rivals and a varying interval. That
+    error is of the order of m squared, and negligible at one per cent.
     """
     if not informed or interval_ms <= 0 or slot_ms < 0:
         raise InvalidInput(

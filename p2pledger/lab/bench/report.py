@@ -1,4 +1,7 @@
-"""A result folder as one page: what was measured, on what, the table, and plots. It needs no network and no script."""
+"""Renders a result folder as one HTML page, with the settings, the machine, the table and plots.
+
+It needs no network or script.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ from p2pledger.primitives.errors import InvalidInput
 __all__ = ["PLOTS", "page", "write_report"]
 
 _MOST_COLUMNS: Final = 10
-"""Columns for which a page has room."""
+"""The most columns that fit on a page."""
 _SENTENCES: Final = ("faults", "why")
 """Columns that say in a sentence what was wrong."""
 _STYLE: Final = """
@@ -60,7 +63,7 @@ svg text { fill: var(--ink); font-size: 12px; } .grid { stroke: var(--faint); }
 
 
 def write_report(results: Results) -> Path:
-    """Writes report.html into the result folder. InvalidInput where something is missing in its files."""
+    """Write report.html into the result folder. Raises InvalidInput if the result's files are incomplete."""
     path = results.folder / "report.html"
     try:
         text = page(results)
@@ -151,7 +154,7 @@ def _cell(row: Mapping[str, Any], name: str) -> str:
 
 
 def _facts(values: Mapping[str, Any]) -> str:
-    """Single figures, one below the other."""
+    """Render single figures as a vertical list."""
     lines = "".join(f"<tr><td>{escape(heading(name))}</td><td>{_fact(values, name)}</td></tr>" for name in values)
     return f'<table class="facts">{lines}</table>'
 

@@ -92,7 +92,11 @@ class Acceptor:
         self._logon_timeout_s, self._write_timeout_s = logon_timeout_s, write_timeout_s
         self._threads = trio.CapacityLimiter(_AUTHENTICATION_THREADS)
         self._turns: WeakKeyDictionary[Session, trio.Semaphore] = WeakKeyDictionary()
-        """Limits each session to half of the threads, so that a flood of wrong passwords locks no other session out."""
+        """A semaphore per session.
+
+        It limits each to half of the authentication threads, so that a flood of wrong passwords cannot lock out other
+        sessions.
+        """
         self._strangers: dict[trio.CancelScope, None] = {}
         """Connections without a session, the oldest first."""
         self._connected: dict[Session, trio.CancelScope] = {}

@@ -42,13 +42,16 @@ _PREFIXES: Final = {tag: f"{name}=" for name, tag in _COMMON_TAGS.items()}
 
 
 class Garbled(NamedTuple):
-    """Bytes that are no frame were skipped."""
+    """A notice that bytes were skipped because they were not a valid frame."""
 
     why: str
 
 
 class Oversized(NamedTuple):
-    """A frame announces more than the limit. Its type and number are empty and 0 if its header does not show them."""
+    """A notice that a frame's declared length exceeds the limit.
+
+    Its type and number are empty and 0 if its header does not show them.
+    """
 
     body_bytes: int
     type: str

@@ -12,7 +12,7 @@ from p2pledger.services.fix.codec import Framer
 from p2pledger.services.fix.session import Session, State
 
 WRITE_TIMEOUT_S: Final = 30.0
-"""A counterparty that does not take one chunk in this time is dropped. Its messages stay in the store."""
+"""The time in which a counterparty must accept one chunk, or be disconnected. Its messages stay in the store."""
 STREAM_ERRORS: Final = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 _BATCH: Final = 64
 _READ_BYTES: Final = 65_536

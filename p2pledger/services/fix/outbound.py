@@ -21,14 +21,17 @@ from p2pledger.services.fix.tags import Tag
 _CHUNK_BYTES: Final = 65_536
 _MAX_RESENDS: Final = 16
 _MAX_SCANNED: Final = 4_096
-"""Stored messages for one chunk of a resend, which bounds the pause for other connections."""
+"""The most stored messages scanned for one chunk of a resend. It bounds the pause for other connections."""
 _STALE_MS: Final = 30_000
 _GAP_FILLED: Final = ADMIN_TYPES - {"3"}
-"""A Reject is the only session message that is sent again. The others leave the store with their connection."""
+"""The types that a resend replaces by a gap fill: all session messages but Reject.
+
+They leave the store when their connection ends.
+"""
 _STAMPED: Final = frozenset({8, 9, 34, 35, 43, 49, 52, 56, 122})
 """The header fields that only the session sets."""
 _CARRIED: Final = "+"
-"""Precedes the type of a message from before a reset. Its stored frame still has the old number."""
+"""The prefix of the type of a message from before a reset. Its stored frame still has the old number."""
 
 
 class Outbound:

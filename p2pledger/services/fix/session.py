@@ -65,7 +65,7 @@ _MAX_NEW_NUMBER: Final = 10**17
 """The highest new sequence number. It leaves room to count on within the 18 digits of an integer field."""
 _MAX_HEARTBEAT_S: Final = 86_400
 _MIN_MESSAGE_BYTES: Final = 2_048
-"""The least MaxMessageSize. Only an answer that repeats a counterparty's own long values is larger, or a list."""
+"""The smallest accepted MaxMessageSize. Only lists, and answers that echo a counterparty's long values, are larger."""
 _BESIDE_A_LIST_BYTES: Final = 1_024
 _MAX_UNSENT: Final = 64
 _MIN_RESET_PAUSE_S: Final = 10.0
@@ -124,7 +124,10 @@ class Application:
         return not session.is_initiator
 
     async def ready(self, session: Session) -> None:
-        """Wait until more messages are welcome. A connection awaits this before each batch of at most 64."""
+        """Wait until the application can take more messages.
+
+        A connection awaits this before each batch of at most 64.
+        """
 
 
 class Session:
@@ -158,7 +161,10 @@ class Session:
 
     def _forget_numbers(self) -> None:
         self._queue: list[tuple[int, bytes]] = []
-        """A heap of early frames by number. An empty one has been handled, and only its number is still to count."""
+        """A heap of frames that arrived early, by number.
+
+        An empty frame has been handled, and only its number remains to be counted.
+        """
         self._queued_bytes = self._highest_seen = self._requested_to = self._requests = self._probe = 0
         self._skip_target, self._gap_deadline_s = 0, inf
 
@@ -178,7 +184,10 @@ class Session:
 
     @property
     def is_congested(self) -> bool:
-        """Whether the counterparty is behind in reading or confirming. Messages that can wait should."""
+        """Whether the counterparty is behind in reading or confirming.
+
+        If so, hold back messages that are not urgent.
+        """
         return self._out.unsent > _MAX_UNSENT or self._is_over_quota
 
     def room_for(self, entry_bytes: int) -> int:

@@ -47,7 +47,7 @@ class Settings:
     confirm_delivery: bool = True
     """Send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
     is_test: bool = False
-    """Messages have no effect, so a Logon may have TestMessageIndicator."""
+    """Whether this is a test session. Its messages have no effect, so a Logon may have TestMessageIndicator."""
 
     # Only an initiator uses the rest.
     heartbeat_s: int = 30

@@ -22,7 +22,7 @@ class _Shape(NamedTuple):
     body: tuple[int, ...]
     formats: tuple[tuple[int, Callable[[str], object]], ...]
     choices: tuple[tuple[int, frozenset[str]], ...]
-    """The checks, by the position of a value."""
+    """The allowed values, by the position of the field."""
 
 
 class ShapeReader:

@@ -72,7 +72,7 @@ class Numbers(NamedTuple):
     confirmed: int = 0
     """The counterparty has shown that it received every message up to this number."""
     stored_bytes: int = 0
-    """The size of its stored frames."""
+    """The total size of the session's stored frames."""
 
 
 class StoredMessage(NamedTuple):
@@ -313,7 +313,10 @@ class SessionLog:
                 return
 
     def copy_unconfirmed(self, old: Numbers, omitted: Collection[str], mark: str, time_ms: int) -> None:
-        """Append the unconfirmed messages from before a reset, but for the ``omitted`` types. ``mark`` leads a type."""
+        """Append the unconfirmed messages from before a reset, except the ``omitted`` types.
+
+        ``mark`` prefixes each type.
+        """
         numbers = self.numbers
         copied = self._store.db.execute(
             "INSERT INTO fix_messages "

@@ -21,7 +21,7 @@ from p2pledger.services.importing.vocabulary import CANCEL
 
 MAX_VERSION: Final = 64
 REPLACE: Final = "replace"
-"""The action of a cancellation that a row of another reference asks for, so that the terms are those of that row."""
+"""The action of a cancellation that a row with another reference requests. Its terms are those of that row."""
 _MAX_SHOWN_DIGITS: Final = 11
 """The maximum digits that a spreadsheet shows without an exponent."""
 _LEADING_ZEROS: Final = re.compile(r"^0+(?=\d+$)")
@@ -77,7 +77,7 @@ class Trade(NamedTuple):
         return self[2:11]
 
     def spellings(self) -> list[str]:
-        """Return the references under which it may be on the ledger. Release 0.3 took ``="007"`` literally."""
+        """Return the references under which the trade may be on the ledger. Release 0.3.0 took ``="007"`` literally."""
         plain = plain_reference(self.reference)
         is_protected = plain.isdecimal() and (plain[0] == "0" or len(plain) > _MAX_SHOWN_DIGITS)
         spellings = (plain, self.reference, self.written, *(f'="{plain}"', f"'{plain}") * is_protected)
@@ -92,12 +92,12 @@ class Trade(NamedTuple):
         return Instruct(self.seller, salt, Origin.PARTY, self.buyer, *terms, 0, len(legs), legs)
 
     def operations(self) -> tuple[Instruct, Affirm]:
-        """Return the operations that enter it as a matched instruction."""
+        """Return the operations that enter the trade as a matched instruction."""
         instruct = self.instruct()
         return instruct, Affirm(instruct.id, self.buyer, instruct.digest)
 
     def changes(self) -> Iterator[tuple[Position, int]]:
-        """Yield the changes of holdings when it settles."""
+        """Yield the changes of holdings when the trade settles."""
         yield (self.seller, self.asset), -self.quantity
         yield (self.buyer, self.asset), self.quantity
         if self.amount:

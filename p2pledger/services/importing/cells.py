@@ -59,7 +59,10 @@ _WEEKDAY: Final = re.compile(
     r"^(?:(?:mon|tue|wed|thu|fri|sat|sun|die|mit|don|fre|sam|son)[a-z]*|mo|di|mi|do|fr|sa|so)\.?,? | ?星期.$", re.I
 )
 _LAST_SAFE_HOUR: Final = {"trade_date": 20, "settlement_date": 11}
-"""After it, a time in UTC may belong to the sender's next day: a market is open there, or it is local midnight."""
+"""The last unambiguous UTC hour, by column.
+
+A later time may be on the sender's next day, because a market is open there or it is local midnight.
+"""
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|NV|REF!|BEZUG!|VALUE!|WERT!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|CALC!|#+)")
 _ROUNDED: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
 _MADE_A_DATE: Final = re.compile(r"\d\d?(?:-|\. )([A-Z][a-zä]{2})|([A-Z][a-zä]{2})[- ]\d\d", re.ASCII)
@@ -77,7 +80,7 @@ _FIRST: Final = {"dmy": "day", "mdy": "month", "ymd": "year"}
 
 
 class UnknownValue(ValueError):
-    """A cell that the table ``kind`` of a mapping's values could translate."""
+    """A cell with an unknown value. The table ``kind`` of a mapping's values could translate it."""
 
     def __init__(self, kind: str, value: str, cause: str) -> None:
         super().__init__(f"{cause}. A mapping can translate it under [values.{kind}]")

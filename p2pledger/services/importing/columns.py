@@ -11,9 +11,10 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A ``code`` is a text in which letter case does not matter. ``max_bytes`` counts UTF-8.
+    """A column of an import table. ``max_bytes`` counts UTF-8.
 
-    An ``asset`` is a code that may name a currency or its minor unit. A ``word`` is one of those in ``vocabulary.py``.
+    A ``code`` is a case-insensitive text. An ``asset`` is a code that may name a currency or its minor unit. A ``word``
+    is one of those in ``vocabulary.py``.
     """
 
     name: str

@@ -27,7 +27,9 @@ _STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAIL
 
 
 class Corrections:
-    """Carries out the plans that ``Search`` has made. The last row comes first: it may have sold on an earlier one."""
+    """Carries out the plans that ``Search`` has made, last row first, since a later trade may have resold an earlier
+    one's units.
+    """
 
     def __init__(self, market: Market, staging: Staging) -> None:
         self._market, self._staging = market, staging
@@ -134,7 +136,10 @@ class Corrections:
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
-    """Whether an operation is the first booking of a trade that a row corrects. Others use the same references."""
+    """Whether an operation is the first booking of a trade that a row corrects.
+
+    Other parties may use the same references.
+    """
     if not isinstance(operation, Instruct) or operation.salt != salt:
         return False
     is_its = operation.by == trade.seller or (operation.by, operation.counterparty) == (trade.buyer, trade.seller)

@@ -41,7 +41,7 @@ _RECORDS: Final = ("LEIRecord", "RelationshipRecord")
 _DELETION: Final = "Extension/Deletion"
 """A delta file removes a record by repeating it unchanged, with this element."""
 DELETED: Final = "DELETED"
-"""Takes the place of such a record's registration status."""
+"""The registration status that is given to a record which a delta file removes."""
 _STATUSES: Final = {
     "Entity/EntityStatus": ("ACTIVE", "INACTIVE", "NULL"),
     "Relationship/RelationshipStatus": ("ACTIVE", "INACTIVE", "NULL"),

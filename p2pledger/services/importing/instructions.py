@@ -1,7 +1,7 @@
-"""The search for the rows' trades on the ledger, and the plan of each correction.
+"""Finds the rows' trades on the ledger, and plans each correction.
 
-A row whose seller was edited has another identifier, and so has a rebooked trade. The search by reference finds all
-versions. ``booking.py`` has their identifiers, and ``corrections.py`` carries out the plans.
+A trade's identifier changes if its seller is edited or it is rebooked. The search therefore goes by reference, which
+finds all versions. ``booking.py`` derives their identifiers, and ``corrections.py`` carries out the plans.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ CANCELLED: Final = "cancelled"
 RETIRED: Final = "retired"
 """The status of a trade of which only the identifier is left. It is assumed settled; its terms are unknown."""
 CANCELLING: Final = "cancelling"
-"""Pending, and not to be settled: its row cancels it."""
+"""The status of a pending trade that must not be settled, because its row cancels it."""
 _NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
 _NEEDS_INDEX: Final = "Only an index shows how it ended: ask a node with one, or remove the row"
 _SEARCHED: Final = (State.NEW, State.PRESENT, State.ENTERED)
@@ -64,9 +64,10 @@ class Options(NamedTuple):
 
 
 class _Booking(NamedTuple):
-    """An instruction that is a row's trade or a version of it. ``column`` is the first that differs, as in ``was``.
+    """An instruction on the ledger that is a row's trade or a version of it.
 
-    ``is_own``: an import has entered it under the row's reference, or has reversed it. ``changes``: what it has moved.
+    ``column`` is the first column that differs, as in ``was``. ``is_own``: an import entered it under the row's
+    reference, or reversed it. ``changes``: the changes of holdings that it caused.
     """
 
     found: InstructionStatement
@@ -94,9 +95,12 @@ class Search:
         """The holdings that the corrected trades change."""
         self._own = set(market.own)
         self.blind_day = -1
-        """Trades that settled up to this day may have retired, and no index can show their references."""
+        """The last settlement day whose trades may have retired without an index that can show their references."""
         self._retired_day = -1
-        """The last UTC day on which a retired trade can have ended. Elsewhere it may have been the next day."""
+        """The last UTC day on which a retired trade can have ended.
+
+        In other time zones it may have been the next day.
+        """
 
     async def all(self) -> None:
         counts = self._staging.counts("trades")
@@ -122,7 +126,10 @@ class Search:
                 self._progress("looking up", done := done + len(page), total)
 
     async def again(self, rows: Iterable[Row], count: int = 0) -> None:
-        """Read the present status of trades that are on the ledger. If their ``count`` is large, a scan is faster."""
+        """Refresh the status of trades that are on the ledger.
+
+        If their ``count`` is large, it scans the table instead.
+        """
         self._may_plan = False
         if count > _PAGE and self._market.reads_all and not (await retirement_of(self._market.client)).height:
             if await self._scan(count // _LOOKUPS_A_PAGE):
@@ -145,7 +152,7 @@ class Search:
             return None
 
     async def _scan(self, max_pages: int) -> bool:
-        """Go through the table of all instructions. Return False if it has more pages than that is worth."""
+        """Scan the table of all instructions. Return False if it has more than ``max_pages`` pages."""
         client, after = self._market.client, b""
         for number in range(max_pages):
             lines = (await client.rows(InstructionRow.table, after=after, limit=_PAGE)).lines

@@ -1,4 +1,4 @@
-"""Recognises a table by its header: which column stands where, in which unit, and what is missing or in doubt."""
+"""Recognises a table by its header: each column's position and unit, and the missing or doubtful columns."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]
 
 
 class Heading(NamedTuple):
-    """A header's ``meaning`` is a column, or else why it is none. ``note``: the order or the zone of its dates."""
+    """An interpreted header.
+
+    ``meaning`` is its column, or why it is not one. ``note``: the order or the zone of its dates.
+    """
 
     meaning: str
     is_first_choice: bool = True

@@ -1,4 +1,4 @@
-"""How a sender writes its files: the options of an import, the mapping file that holds them, and its first draft."""
+"""The format options of an import, the mapping file that stores them, and the drafting of that file."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ _POWERS_OF_TEN: Final = [10**power for power in range(13)]
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """How files are written, where they do not show it. Raises InvalidInput for a value that is not known.
+    """Format options, for whatever the files themselves leave ambiguous. Raises InvalidInput for a value that is not
+    known.
 
     ``decimal``: ``.`` or ``,``. ``dates``: ``dmy``, ``mdy`` or ``ymd``. ``encoding``: that of CSV files which are not
     Unicode, such as ``gb18030``. ``ignore``: the names of columns and sheets to leave out. The other fields are the

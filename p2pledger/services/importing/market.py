@@ -1,4 +1,4 @@
-"""The ledger's standing data as an import sees it: what is there, and what the files will add."""
+"""The ledger's standing data as an import sees it: the existing parties and assets, and those that the files add."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Market:
         self.bad_names: set[str] = set()
         """The parties and instruments whose own rows have a problem."""
         self.own: list[bytes] = []
-        """The parties whose keys are here: first the depositories, then the other founders."""
+        """The parties whose keys are in the directory: first the depositories, then the other founders."""
         self.now_ms = self.rules_version = self.horizon_day = self.fee = 0
         self.reads_all = True
         self._names = Names()
@@ -167,7 +167,7 @@ class Market:
         return f"{amount_text(units, self.assets[asset].decimals)} {asset_text(asset)}"
 
     def keys_of(self, account: bytes) -> tuple[Keypair, ...]:
-        """Return the keys that sign for an account of ``read_policy``; none unless enough of them are here."""
+        """Return the local keys that sign for an account loaded by ``read_policy``; none if there are too few."""
         return self._signing[account]
 
     async def read_policy(self, account: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """Onboards parties from GLEIF's files: registers them by LEI, and records their flags and parents as claims.
 
-Only differences are sent, so it can run on every new file. A file may be a delta: what it does not mention stays.
+Only differences are sent, so it can run on every new file. A file may be a delta: data that it omits stay unchanged.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from p2pledger.services.importing.run import import_market
 _TOPIC_OF: Final = {"IS_DIRECTLY_CONSOLIDATED_BY": DIRECT_PARENT, "IS_ULTIMATELY_CONSOLIDATED_BY": ULTIMATE_PARENT}
 _MAX_CLAIM_BYTES: Final = 64
 UNSIGNED: Final = "not signed yet"
-"""The match of a new party whose registration waits in a draft for its own signature."""
+"""The match status of a new party whose registration waits in a draft for its own signature."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,9 @@ class Onboarded:
 
 @dataclass(slots=True)
 class Extract:
-    """The parents of all companies, and the records of the wanted ones and their parents. An ended parent is ""."""
+    """The data taken from GLEIF's files: all companies' parents, and the records of the wanted companies and their
+    parents. An ended parent is "".
+    """
 
     entities: dict[str, Entity] = field(default_factory=dict)
     parents: dict[str, dict[str, str]] = field(default_factory=lambda: {DIRECT_PARENT: {}, ULTIMATE_PARENT: {}})
@@ -57,7 +59,10 @@ class Extract:
     """The topic, child and parent of the wanted companies' relationships that have ended."""
 
     def has_ended(self, lei: str, topic: str, parent: str) -> bool:
-        """Return whether the files end this parent. The record of a former one says nothing of the present one."""
+        """Return whether the files end the relationship with this parent.
+
+        The end of a former parent does not affect the current one.
+        """
         if lei in self.parents[topic] and not self.parents[topic][lei]:
             return (topic, lei, parent) in self.ended
         return True
@@ -71,7 +76,10 @@ class Extract:
         return {topic: "" if parent == lei else parent for topic, parent in found.items()}
 
     def knows_top(self, lei: str) -> bool:
-        """Return whether the files go beyond the direct parent. A delta may only repeat that one."""
+        """Return whether the files name a parent above the direct one.
+
+        A delta file may repeat only the direct parent.
+        """
         direct, ultimate = self.parents[DIRECT_PARENT], self.parents[ULTIMATE_PARENT]
         return lei in ultimate or direct.get(lei) in direct or direct.get(lei) in ultimate
 

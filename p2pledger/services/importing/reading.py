@@ -211,7 +211,7 @@ class _Reader:
         self._progress("reading", self._count, 0)
 
     def _check_titles(self, source: int, titles: _Lines, layout: Layout) -> None:
-        """Rows above the header are left out, so none may be a table's header or a row of this table."""
+        """Check the rows above the header. They are skipped, so none may be a table's header or a row of this table."""
         required = {
             at: column for name, at in layout.places.items() if (column := COLUMNS[layout.table][name]).is_required
         }

@@ -32,7 +32,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """The rows of one table.
+    """The numbers of one table's rows, by state.
 
     ``new``: entered by this run, or to be entered after a dry run. ``present``: on the ledger before. ``drafted``: in
     a draft that lacks signatures. ``waiting``: for another row's draft, or for room among the open drafts.
@@ -97,7 +97,7 @@ class Correction:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What an import found and did. If ``is_valid`` is false, the files have bad rows and nothing was sent.
+    """The report of an import. If ``is_valid`` is false, the files have bad rows and nothing was sent.
 
     ``problems`` has the first 1,000 of ``problem_count``. ``trades`` counts those on the ledger as ``settled``,
     ``pending``, ``cancelled`` and, if there are any of which only the identifier is left, ``retired``.

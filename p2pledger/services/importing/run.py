@@ -150,7 +150,9 @@ class _Run:
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
-        """Return holdings that fit the statuses of the trades: the ledger may settle some while they are read."""
+        """Return holdings that are consistent with the trades' statuses, although the ledger may settle trades during
+        the read.
+        """
         held = await self._market.holdings(self._accounts)
         for _ in range(_ATTEMPTS):
             await read_trades()
@@ -163,8 +165,9 @@ class _Run:
     async def _reconcile(self, opening: Mapping[Position, int]) -> Report:
         """Compare each holding with its opening units plus the settled trades.
 
-        The files state the opening units by a row. Without one they are 0 if the party has other rows, and the files
-        list it or the asset. Otherwise they are ``opening``: what the ledger had, less the trades that had settled.
+        A row of the files states the opening units. Without such a row they are 0, if the party has other rows and the
+        files list it or the asset. Otherwise they come from ``opening``: the ledger's earlier holding, less the trades
+        that had settled.
         """
         market = self._market
         self._progress("reconciling", 0, 0)

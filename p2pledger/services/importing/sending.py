@@ -55,7 +55,7 @@ class Job(NamedTuple):
     signers: tuple[bytes, ...]
     needs: tuple[bytes, ...] = ()
     missing: tuple[bytes, ...] = ()
-    """If the operations post a draft: who has yet to sign it."""
+    """The parties that have yet to sign, if the operations post a draft."""
 
 
 class Sender:
@@ -70,7 +70,7 @@ class Sender:
         """The open drafts of the rows, with who has yet to sign."""
 
     async def load(self) -> None:
-        """Read the drafts that the parties here have posted, and the trades that others ask them to sign."""
+        """Read the drafts that the local parties have posted, and the trades that others ask them to sign."""
         for account in self._market.own:
             after = b""
             while True:

@@ -37,17 +37,17 @@ CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
 
 
 class BadCell(Exception):
-    """A row cannot be entered. Without a ``cause``, that follows from another row's problem."""
+    """The error of a row that cannot be entered. It has no ``cause`` if it follows from another row's problem."""
 
     def __init__(self, column: str, cause: str) -> None:
         self.column, self.cause = column, cause
 
 
 class State(IntEnum):
-    """Where a row stands in this run."""
+    """The state of a row in this run."""
 
     UNREADABLE = 0
-    """Some of its cells have a problem, and are None."""
+    """Some of the row's cells are unreadable, and are None."""
     NEW = 1
     PRESENT = 2
     ENTERED = 3
@@ -165,7 +165,7 @@ class Staging:
         return {state: found[state] for state in State}
 
     def claim(self, table: str, key: bytes, row: Row, column: str) -> None:
-        """Give a key to a row. Raises ``BadCell`` if an earlier row has it."""
+        """Reserve a key for a row. Raises ``BadCell`` if an earlier row has it."""
         if not self._sql.execute("INSERT OR IGNORE INTO keys VALUES (?, ?, ?)", (table, key, row.id)).rowcount:
             first = self.find(table, key)
             assert first is not None
@@ -200,7 +200,7 @@ class Staging:
             after = found[-1][0]
 
     def note_namesake(self, row: Row, instruction: bytes) -> None:
-        """Note an instruction that has a row's reference, but is not simply that row."""
+        """Note an instruction that has a row's reference, but does not match the row exactly."""
         self._sql.execute("INSERT OR IGNORE INTO namesakes VALUES (?, ?)", (row.id, instruction))
 
     def namesakes(self, row: Row) -> list[bytes]:

@@ -39,7 +39,7 @@ from p2pledger.services.importing.vocabulary import (
 from p2pledger.services.importing.workbook import HIDDEN
 
 Rows: TypeAlias = Iterable[tuple[int, Sequence[Cell], str]]
-"""Each with its line, and with a word such as ``hidden`` if its sender may not have meant it."""
+"""A table's rows, each with its line, and a word such as ``hidden`` if its sender may not have meant to include it."""
 
 _EXACT: Final = Context(prec=400)
 _MAX_LISTED_LINES: Final = 10

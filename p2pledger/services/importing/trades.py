@@ -102,7 +102,7 @@ class Trades:
         return earlier if action or Trade(*earlier.data).is_cancellation else None
 
     def _supersede(self, earlier: Row, row: Row, trade: Trade) -> Trade:
-        """Of the rows with one reference, the last says what the ledger is to have. Return its trade."""
+        """Let a later row replace an earlier one with the same reference, and return the resulting trade."""
         before = Trade(*earlier.data)
         if trade.action == CANCEL and before.action != REPLACE and before.terms != trade.terms:
             raise BadCell("reference", f"it cancels row {earlier.line}, but with other terms")
@@ -130,9 +130,9 @@ class Trades:
             self._staging.supersede("trades", salt, earlier, added)
 
     async def check_new(self, has_draft: Callable[[bytes], bool]) -> None:
-        """Refuse the new trades that the ledger would refuse today. Those that it has may be of any age.
+        """Refuse the new trades that the ledger would refuse today. Trades that it already has may be of any age.
 
-        Also refuse the corrections of trades that it does not have, and that no draft is to enter.
+        Also refuse corrections of trades that are neither on the ledger nor in a draft.
         """
         staging, sees = self._staging, self._market.sees_trades
 
@@ -186,9 +186,9 @@ class Trades:
             raise BadCell("settlement_date", f"{sentence_of(refused.reason).rstrip('.')} ({refused.rule})") from None
 
     async def check_funds(self, free: Mapping[Position, int]) -> None:
-        """Simulate the trades that will settle at once, as ``enter`` sends them, and refuse those that stay short.
+        """Simulate the trades that will settle at once, in the order of ``enter``, and refuse those that stay short.
 
-        Trades that wait for others count with what they bring, and are not checked themselves.
+        Trades that wait for other parties are not checked, but the units that they deliver are counted.
         """
         market, staging, left = self._market, self._staging, Counter(free)
         self.corrections.check_funds(left)

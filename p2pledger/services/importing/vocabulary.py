@@ -21,7 +21,7 @@ CHARGE: Final = "charge"
 AMEND: Final = "amend"
 CANCEL: Final = "cancel"
 VOID: Final = "void"
-"""Like ``CANCEL``, but the trade need not have been imported."""
+"""The action that works like ``CANCEL``, except that the trade need not have been imported."""
 
 _UMLAUTS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
 
@@ -38,7 +38,7 @@ def _words(**meanings: str) -> Mapping[str, str]:
 def _headers(**meanings: str) -> Mapping[str, tuple[str, bool]]:
     """Return each header's meaning, and whether it is a first choice.
 
-    The headers after a bar are second choices: they only describe if the table also has a first choice.
+    The headers after a bar are second choices: they are merely descriptive if the table also has a first choice.
     """
     return {
         key_of(word): (meaning, not rank)

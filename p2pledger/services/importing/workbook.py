@@ -29,7 +29,7 @@ from p2pledger.services.importing.cells import Cell
 
 MAX_ROWS: Final = 1_048_576
 MAX_RATIO: Final = 100
-"""By how much a workbook may grow when it is unpacked, once it is above ``_SMALL_BYTES``."""
+"""The largest unpacking ratio of a workbook that is larger than ``_SMALL_BYTES``."""
 _SMALL_BYTES: Final = 4 * 2**20
 _MAX_MERGED: Final = 100_000
 _MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1,3}(\d{1,7})["']""")
@@ -47,7 +47,7 @@ _TRUE: Final = ("1", "true")
 HIDDEN: Final = "hidden"
 _STRUCK: Final = "it is struck through, in whole or in part"
 _STRUCK_TEXT: Final = "\0"
-"""Stands for a shared string with a struck part. XML has no such character."""
+"""The placeholder for a shared string with a struck-through part. XML cannot contain this character."""
 
 
 class Worksheet(NamedTuple):

@@ -1,4 +1,4 @@
-"""Finds the instruction or message that a user names, and asks the ledger what its answer has to say."""
+"""Finds the instruction or message that a user names, and builds its answer from the ledger."""
 
 from __future__ import annotations
 
@@ -73,7 +73,10 @@ class Answers:
         return now_ms >= calendar.cut_off_ms(calendar.moved_on(told.line.settle_day)[0])
 
     async def confirmation(self, text: str, account: bytes = b"", part: int = 0) -> bytes:
-        """A sese.025: for a part, counted from 1, or else for what settled last. InvalidInput ``not_settled``."""
+        """Return a confirmation (sese.025) for a part, counted from 1, or else for the latest settlement.
+
+        Raises InvalidInput ``not_settled``.
+        """
         found = await self._find(text, account)
         if isinstance(found, Message):
             raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
@@ -116,7 +119,7 @@ class Answers:
             raise
 
     async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:
-        """The recipient's own instruction, where both sides have instructed."""
+        """Return the recipient's own instruction, if both sides have instructed."""
         found = (await self.client.instruction_reasons(identifier)).statement
         if found.told.pair and account == found.told.line.counterparty:
             found = (await self.client.instruction_reasons(found.told.pair)).statement

@@ -1,10 +1,10 @@
-"""Puts the messages of the inbox on the ledger, each once.
+"""Enters the messages of the inbox on the ledger, each exactly once.
 
-The identifier of an instruction follows from its account and the message's TxId. The ledger refuses a used identifier.
-So a message enters once, whoever sends it, how often, and whatever became of the inbox.
+An instruction's identifier derives from its account and the message's TxId, and the ledger refuses a used identifier.
+So a message cannot enter twice, even if it is resent by anybody or the inbox is lost.
 
-With retention the ledger forgets an identifier after the duplicate window. It then refuses the old message for its
-trade date, and the inbox refuses other terms under the old TxId.
+With retention, the ledger forgets an identifier after the duplicate window. It then refuses the old message because of
+its trade date, and the inbox refuses new terms under the old TxId.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ _CODES: Final[Mapping[int, str]] = {
     Reason.UNAUTHORISED: "SAFE",
     Reason.SELF_TRADE: "ICAG",
 }
-"""Refusal of the ledger -> rejection reason; OTHR for the rest."""
+"""Maps the ledger's refusals to ISO 20022 rejection reasons. All others become OTHR."""
 
 
 def _salt(tx_id: str) -> bytes:
@@ -90,7 +90,7 @@ async def find_instruction(client: Questions, identifier: bytes) -> InstructionS
 
 
 async def parts_of(client: Questions, whole: InstructionStatement) -> list[InstructionStatement]:
-    """The pieces that were cut from an instruction, in order."""
+    """Return the parts that were split from an instruction, in order."""
     parts: list[InstructionStatement] = []
     while part := await find_instruction(client, part_id(whole.line.id, len(parts) + 1)):
         parts.append(part)
@@ -101,7 +101,8 @@ async def parts_of(client: Questions, whole: InstructionStatement) -> list[Instr
 class Processed:
     """The result of processing a message.
 
-    ``outcome`` is entered, duplicate or queued. ``without_effect``: the elements that an entered one only stores.
+    ``outcome`` is entered, duplicate or queued. ``without_effect`` lists the elements that were stored and not acted
+    on.
     """
 
     outcome: str
@@ -111,9 +112,9 @@ class Processed:
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """Enters messages on the ledger.
+    """Enters messages on the ledger. Create it with ``open``.
 
-    ``keys``: of the members, by name. ``calendars``: registers, calendars and successors. ``open`` makes one.
+    ``keys`` has the members' keys by name. ``calendars`` has the registers, calendars and successors.
     """
 
     client: Client
@@ -136,7 +137,10 @@ class Gateway:
         return cls(client, inbox, settings, keys, names, TableReader(tables), standing.in_force)
 
     async def process(self, number: int) -> Processed:
-        """Enters a message of the inbox, or notes why not. If the network fails, the error passes and it stays open."""
+        """Enter a message of the inbox, or record why it failed.
+
+        A network error propagates, and leaves the message open.
+        """
         message, tx_id, account = self.inbox.get(number), "", b""
         if message.instruction and await self._has_entered(message.instruction):
             return Processed("duplicate", message)
@@ -175,7 +179,9 @@ class Gateway:
         return Identifiers(self.settings, self.names, self._leis)
 
     async def _has_sent(self, message: Message, request: Request, account: bytes) -> bool:
-        """Return whether these terms entered under other settings or another release, and so must not be rejected."""
+        """Return whether these terms were entered under other settings or another release, and so
+        must not be rejected.
+        """
         identifier = instruction_id(account, request.tx_id)
         origin = self.inbox.origin_of(identifier)
         if origin is None or entered_request(self.inbox.body(origin.number)) != request:
@@ -223,7 +229,10 @@ class Gateway:
             raise Rejected(what, why=error.what, code="SAFE") from None
 
     async def _has_entered(self, identifier: bytes, *, ask_index: bool = True) -> bool:
-        """Whether an instruction is in the state or has retired. The node alone knows that for the duplicate window."""
+        """Whether an instruction is in the state or has retired.
+
+        Within the duplicate window, the node knows without an index.
+        """
         view = self.client.view if ask_index else partial(Questions.view, self.client)
         try:
             await view(InstructionStatement, "instruction", identifier)
@@ -346,7 +355,7 @@ class Gateway:
         return found
 
     async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:
-        """Whether a request names the instructed or the open quantity. No request can cancel less than is open."""
+        """Whether a request names the instructed or the open quantity. A partial cancellation is not possible."""
         if request.quantity is None:
             return True
         parts = await parts_of(self.client, found)
@@ -378,7 +387,7 @@ def _used(request: Request, instruct: Instruct, state: str) -> Rejected:
 
 
 def replacement_of(found: InstructionStatement) -> str:
-    """Return why a cancelled instruction can still settle, as allocations or novated sides; empty for any other."""
+    """Return why a cancelled instruction can still settle, as allocations or novated sides; empty if it cannot."""
     if found.line.processing == "cancelled" and found.line.rule.startswith("replaced by"):
         return f"it was {found.line.rule}, which must be cancelled one by one"
     return ""
@@ -389,7 +398,7 @@ def is_security(asset: bytes) -> bool:
 
 
 def denial_of(found: InstructionStatement) -> str:
-    """Return the reason of sese.027 why an instruction can no longer be cancelled; empty if it can."""
+    """Return the sese.027 reason why an instruction can no longer be cancelled; empty if it can."""
     if found.line.settlement == "settled":
         return "DSET"
     if found.line.processing in ("cancelled", "rejected"):
@@ -398,7 +407,7 @@ def denial_of(found: InstructionStatement) -> str:
 
 
 def _is_cancelled_by(found: InstructionStatement, account: bytes) -> bool:
-    """Whether the ledger has this account's request already."""
+    """Whether the ledger already has this account's cancellation request."""
     if found.line.matching == "unmatched":
         return (found.line.processing, found.line.code, found.line.by) == ("cancelled", "CANI", account)
     return any(each.account == account and each.wants_to_cancel for each in found.participants)

@@ -8,7 +8,9 @@ __all__ = ["example"]
 
 
 def example(day: str, *, delivers: bool = True) -> bytes:
-    """broker-1 sells 50 bonds to broker-2, traded and to be settled on ``day``. The two sides match."""
+    """Return a sese.023 for one side of a trade: broker-1 sells 50 bonds to broker-2, with ``day`` as trade and
+    settlement date. The two sides match.
+    """
     own, other = ("broker-1", "broker-2") if delivers else ("broker-2", "broker-1")
     content = {
         "TxId": "SELL-1" if delivers else "BUY-1",

@@ -1,7 +1,7 @@
-"""The notation of the tables of elements, and the checks of a document against such a table.
+"""The notation of the element tables, and the validation of a document against such a table.
 
-A table is a tree of ``Part``. It has as much of a schema as the gateway depends on: an element without ``content`` is
-not looked into.
+A table is a tree of ``Part``. It covers only as much of a schema as the gateway needs: the inside of an element without
+``content`` is not validated.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """An element. A refused one passes with a value in ``accepted``; ``code`` is the rejection reason otherwise."""
+    """An element of a table.
+
+    A refused one is allowed with a value in ``accepted``; otherwise ``code`` is the rejection reason.
+    """
 
     name: str
     min_occurs: int
@@ -69,7 +72,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A refused element. ``element`` is a path, followed by the value where others are accepted."""
+    """A refused element. ``element`` is its path, followed by its value if other values are accepted."""
 
     element: str
     why: str
@@ -130,7 +133,7 @@ def only(name: str, content: Value, accepted: str, why: str, code: str = "OTHR")
 
 
 def faults(element: Element, content: Value | Group | None, path: str, namespace: str) -> Iterator[str]:
-    """Yield each breach of a table, with the path of its element. ``namespace`` has its braces."""
+    """Yield each violation of a table, with the path of its element. ``namespace`` includes its braces."""
     if content is None:
         return
     attributes = {name: value for name, value in element.attrib.items() if not name.startswith(_INSTANCE)}
@@ -194,7 +197,7 @@ def _value_faults(path: str, given: str, value: Value) -> Iterator[str]:
 
 
 def _demand(given: str, value: Value) -> str:
-    """Return what a text must be or have; empty if it is valid."""
+    """Return the requirement that a text violates; empty if it is valid."""
     if value.codes:
         return "" if given in value.codes else f"be one of {', '.join(value.codes)}"
     if value.pattern:

@@ -35,7 +35,10 @@ class Identifiers:
     leis: Mapping[str, Sequence[bytes]]
 
     def account(self, text: str, code: str, aliases: Sequence[tuple[str, str, str]] = ()) -> bytes:
-        """An exact entry of the settings or a party's name wins over other spellings, and those over an LEI."""
+        """Resolve an account.
+
+        An exact settings entry or party name takes precedence, then other spellings, then an LEI.
+        """
         known, table = self.names.accounts, self.settings.accounts
         issuer, lei = next((rest for name, *rest in aliases if name == text), ("", ""))
         name = as_known(table.get(f"{issuer}/{text}") or table.get(text, text), known)
@@ -89,7 +92,10 @@ class Identifiers:
         return found.pop()
 
     def _asset(self, instrument: str, depository: str, unknown: str, misplaced: str) -> bytes:
-        """The asset of an ISIN or currency; the codes say that there is none, or that its register is not clear."""
+        """Return the asset of an ISIN or currency.
+
+        ``unknown`` and ``misplaced`` are the rejection codes for no asset and for an unclear register.
+        """
         wanted, assets = instrument.encode().ljust(12, b"\0"), self.names.decimals
         kept = {asset_text(asset).partition("@")[2]: asset for asset in assets if asset[:12] == wanted}
         if not kept:

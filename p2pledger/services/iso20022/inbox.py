@@ -1,4 +1,4 @@
-"""Every message that came in, and what became of it. The open ones are the exceptions queue.
+"""Stores every received message with its status. The open ones are the exceptions queue.
 
 A message is on disk before anything is done with it, so after a crash it is either entered or still open. Entering it
 again does no harm: the ledger itself refuses a second instruction for the same message.
@@ -51,9 +51,9 @@ COMMIT;
 class Message:
     """A message in the inbox. ``status`` is open, entered, dismissed, or replaced by a corrected one.
 
-    ``source`` is its file. ``sender`` is the member whose key alone signs for it; empty: any key that is here.
+    ``source`` is its file. ``sender`` is the only member whose key may sign for it; if empty, any local key may.
     ``account`` is the sender's, else the one that it instructs for, if known. ``code`` is an ISO 20022 rejection
-    reason; an open message without one was not judged yet. ``note`` says why it was dismissed. A cancellation
+    reason; an open message without one has not been validated yet. ``note`` says why it was dismissed. A cancellation
     request has no ``tx_id``, and its ``instruction`` is the one that it cancels.
     """
 
@@ -76,7 +76,7 @@ _SELECT: Final = f"SELECT {', '.join(field.name for field in fields(Message))} F
 
 
 def exceptions(directory: Path, network_id: bytes, scope: Reader) -> tuple[Message, ...]:
-    """The open messages that a reader may see, oldest first. ``directory``: the cluster's."""
+    """Return the open messages that a reader may see, oldest first. ``directory`` is the cluster's directory."""
     if not inbox_path(directory, network_id).exists():
         return ()
     with closing(Inbox(directory, network_id)) as inbox:
@@ -133,9 +133,9 @@ class Inbox:
         return [Message(*row) for row in self._run(f"{_SELECT} WHERE {condition}", *values)]
 
     def receive(self, body: bytes, source: str, sender: str = "", account: bytes = b"") -> Message:
-        """Stores a message, or finds the same bytes of the same sender. InvalidInput ``queue_full``.
+        """Store a message, or return the same sender's identical one. Raises InvalidInput ``queue_full``.
 
-        Of a message that is too long, one byte more than the limit is kept, so that it stays too long.
+        An oversized message is truncated to one byte above the limit, so that it is still recognised as too long.
         """
         body = body[: MOST_BYTES + 1]
         digest = sha256(body).digest()
@@ -193,7 +193,7 @@ class Inbox:
         return self.get(number)
 
     def mark_replaced(self, by: Message) -> None:
-        """Closes the earlier rejected messages of the same account and TxId: this one has corrected them."""
+        """Close the earlier rejected messages of the same account and TxId, which this one corrects."""
         self._run(
             "UPDATE messages SET status = 'replaced', changed_ms = ?, note = ? "
             "WHERE tx_id = ? AND account = ? AND number < ? AND status = 'open' AND code != ''",
@@ -210,7 +210,7 @@ class Inbox:
         return self.get(number)
 
     def dismiss(self, number: int, note: str) -> Message:
-        """Takes an open message out of the queue and keeps it. InvalidInput ``not_open`` for any other."""
+        """Remove an open message from the queue, but keep it stored. Raises InvalidInput ``not_open`` for any other."""
         sql = "UPDATE messages SET status = 'dismissed', note = ?, changed_ms = ? WHERE number = ? AND status = 'open'"
         values = note, _now_ms(), self.get(number).number
         with self._errors():

@@ -52,7 +52,7 @@ _GROSS: Final = {
 
 
 class Rejected(InvalidInput):
-    """A message does not fit. ``code`` is a rejection reason of sese.024."""
+    """The rejection of a message. ``code`` is a rejection reason of sese.024."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +180,10 @@ def read_document(body: bytes) -> Element:
 
 
 def identity_of(document: Element) -> tuple[str, str]:
-    """TxId and account, as far as they can be read, of a message that may be invalid. A cancellation has no TxId."""
+    """Return the TxId and account of a possibly invalid message, as far as they are readable.
+
+    A cancellation has no TxId.
+    """
     account = _text(document, *_ACCOUNT, under="SctiesSttlmTxInstr/QtyAndAcctDtls/")
     account = account or _text(document, *_ACCOUNT, under="SctiesTxCxlReq/")
     return _text(document, "SctiesSttlmTxInstr/TxId")[:35], account[:140]
@@ -246,7 +249,10 @@ def _require_one_account(root: Element, under: str, code: str) -> None:
 
 
 def entered_request(body: bytes) -> Request:
-    """Return the terms of a sese.023 that has entered. It is not validated again: releases differ in that."""
+    """Return the terms of a sese.023 that was entered.
+
+    It is not validated again, since releases validate differently.
+    """
     return _request(Envelope.open(body).document[0])
 
 

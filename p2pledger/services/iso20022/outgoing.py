@@ -51,7 +51,7 @@ _Content = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Recipient:
-    """The account that a message is for, and how things are named. ``request``: its own sese.023, if it sent one."""
+    """A message's recipient account, with its naming settings. ``request`` is its own sese.023, if it sent one."""
 
     account: bytes
     names: Names
@@ -73,7 +73,7 @@ def references(told: InstructionStatement, to: Recipient) -> _Content:
 
 
 def rejection(message: Message, settings: Settings | None = None) -> bytes:
-    """The sese.024 for a message that has not entered: rejected, or pending where it was not judged yet."""
+    """Return the sese.024 for a message that was not entered: rejected, or pending if it has not been validated yet."""
     code = "OTHR" if message.code in ("", "NRGN", *_DENIALS) else message.code
     status = {"Rjctd" if message.code else "PdgPrcg": _reason(code, message.reason)}
     advice = {"TxId/AcctOwnrTxId": message.tx_id or _NO_REFERENCE, "PrcgSts": status}
@@ -111,9 +111,10 @@ def cancellation_advice(
 
 
 def status_advice(found: InstructionReasons, to: Recipient, *, is_overdue: bool | None = None) -> bytes:
-    """The three statuses of an instruction, with the reason as the recipient reads it.
+    """Return a status advice (sese.024): an instruction's three statuses, with the reason from the recipient's side.
 
-    ``is_overdue``: the cut-off of its settlement date has passed, which makes it failing. None: as the ledger has it.
+    ``is_overdue`` means that the cut-off of its settlement date has passed, so it is failing. None uses the ledger's
+    status.
     """
     line = found.told.line
     code = next((each.code for each in found.sides if each.account == to.account), line.code)
@@ -202,10 +203,11 @@ class _Trade:
 
 
 def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = "") -> bytes:
-    """Return a confirmation (sese.025). ``settled`` is the instruction whose legs moved: it, its match or its part.
+    """Return a confirmation (sese.025). ``settled`` is the instruction whose legs moved: ``told``, its match or its
+    part.
 
-    ``partial``: PAIN for a part, PARC for the rest after parts.
-    InvalidInput ``not_settled``; ``not_expressible`` unless it is one delivery with at most one payment.
+    ``partial`` is PAIN for a part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or
+    ``not_expressible`` unless the instruction is one delivery with at most one payment.
     """
     if settled.line.settlement != "settled":
         hint = "'p2pledger message out status' says where it stands"

@@ -131,9 +131,10 @@ def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
 
 @dataclass(frozen=True, slots=True)
 class _Wholes:
-    """Finds the instruction from which a part or an allocation was cut.
+    """Finds the instruction from which a part or an allocation was split.
 
-    A piece keeps that instruction's block of entry, and its identifier follows from that instruction's and its number.
+    A piece keeps the original's entry block, and its identifier derives from the original's identifier and its own
+    number.
     """
 
     past: Earlier
@@ -249,7 +250,9 @@ class _Block:
             yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
 
     def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
-        """Yield the money that moved the other way for the same business; None where it is not for this alone."""
+        """Yield the payments in the opposite direction for the same business; None for one that also covers other
+        postings.
+        """
         if moved.business_cause in ("free_delivery", "free_receipt") or not (key := _business(moved)):
             return
         money = [each for each in self.moves[key] if not is_security(asset_id(each.asset))]

@@ -46,7 +46,10 @@ def require_packages() -> None:
 
 
 def parse(data: bytes, message: str) -> Element:
-    """The one Document in a file, which may stand in an envelope with its header. InvalidInput ``bad_message``."""
+    """Return the only Document in a file, which may be in an envelope with its header.
+
+    Raises InvalidInput ``bad_message``.
+    """
     document = document_in(parse_file(data))
     if message_of(document) != message:
         why = f"it is {document.tag[:100]}"
@@ -72,7 +75,7 @@ def outermost(element: Element) -> list[Element]:
 
 
 def document_in(root: Element) -> Element:
-    """Return the only Document of ISO 20022, or else what stands in its place. InvalidInput ``bad_message``."""
+    """Return the only ISO 20022 Document, or else the element in its place. Raises InvalidInput ``bad_message``."""
     documents = list(filter(message_of, outermost(root)))
     if len(documents) > 1:
         what, hint = f"it holds {len(documents)} messages", "In a bulk file, each header must come before its message"
@@ -164,7 +167,7 @@ def _schema(path: Path) -> XMLSchema:
 
 
 def write(message: str, content: Mapping[str, Any]) -> bytes:
-    """A checked Document in UTF-8. InvalidInput ``not_expressible`` where a value does not fit the schema.
+    """Return a validated Document in UTF-8. Raises InvalidInput ``not_expressible`` if a value violates the schema.
 
     Keys are names of elements, or paths such as ``TradDt/Dt/Dt``; ``@Ccy`` is an attribute and ``#`` the text beside
     it. A list repeats its element. None and empty texts are left out.

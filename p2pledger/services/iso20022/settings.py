@@ -1,4 +1,4 @@
-"""``messages/settings.toml``: what the names in messages mean on the ledger. All of it is optional."""
+"""``messages/settings.toml``: maps the names in messages to those on the ledger. Every setting is optional."""
 
 from __future__ import annotations
 

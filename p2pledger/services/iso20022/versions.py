@@ -20,7 +20,7 @@ WRITTEN: Final = (
     ADVICE, "sese.024.001.13", CONFIRMATION, "sese.025.001.12", CANCELLATION_ADVICE, HOLDINGS, "semt.002.001.12",
     POSTINGS,
 )  # fmt: skip
-"""The first version of each message is the default."""
+"""The message versions that can be written. The first version of each message is the default."""
 
 
 def family(message: str) -> str:

@@ -1,7 +1,8 @@
 """The market's rules that validators cannot apply inside a pool, because they do not know the parties.
 
 The keeper runs the ledger's own conditions on rows that it reads from a node. From its own node it reads single rows.
-From another's it reads the same whole tables for every leg, so that this node learns nothing about the parties.
+From another party's node it reads the same whole tables for every leg, so that this node learns nothing about the
+parties.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Rows:
         self._wanted: set[int] = set(_ALWAYS)
 
     async def run(self, height: int, rule: Callable[[Books], _T]) -> _T:
-        """Return the result of a function of the books, which are no older than this height."""
+        """Apply a function to books that are no older than this height, and return its result."""
         if not self._is_own_node and height != self._height:
             tables = {table: await self._whole(table) for table in sorted(self._wanted)}
             if tables[Table.ORDERS]:
@@ -126,7 +127,9 @@ def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None
 
 
 def require_unheld(books: Books, place: BlockContext, asset: bytes, account: bytes, remaining: int) -> None:
-    """Refuse with ``order_stops`` unless the remaining notes cover what orders do not already hold in public."""
+    """Refuse with ``order_stops`` unless the remaining notes cover the part of the regulatory orders that public units
+    do not.
+    """
     party, quantities = party_of(books, account), {}
     for identifier, order in books.rows(OrderRow):
         covers = order.account == account if order.account else bool(order.party) and order.party == party

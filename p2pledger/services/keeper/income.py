@@ -114,7 +114,7 @@ class Distributor:
         return sum(trio.current_time() < retry_at + _MAX_RETRY_S for retry_at, _ in self._retries.values())
 
     async def run_once(self) -> None:
-        """Do what can be done now."""
+        """Run all steps that are ready."""
         if self._db.execute("SELECT 1 FROM outbox WHERE id NOT IN (SELECT id FROM attempts)").fetchone():
             return  # A payment from before a restart is still undecided.
         for asset, pool in list(self._keeper.register.pools.items()):

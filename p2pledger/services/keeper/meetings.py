@@ -1,7 +1,7 @@
 """Pairs the two sides of a trade, and passes their tickets, legs and signatures on.
 
-A meeting lasts as long as both sessions. When one ends, the keeper forgets the signatures that it has collected, and
-the other side waits for a new meeting. The keeper signs last, so nothing can settle without it.
+Such a pairing, a *meeting*, lasts as long as both sessions. When one ends, the keeper forgets the signatures that it
+has collected, and the other side waits for a new meeting. The keeper signs last, so nothing can settle without it.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Seat:
 
 
 class Meetings:
-    """The seats that wait for a counterparty. A session has at most one seat."""
+    """The parties (``Seat``) that wait for a counterparty. A session has at most one seat."""
 
     def __init__(self, keeper: Keeper) -> None:
         self._keeper = keeper

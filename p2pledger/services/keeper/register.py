@@ -80,10 +80,12 @@ COMMIT;
 """
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
-"""Begin the salt of a transaction that collects income, and say how it is passed on. Two bytes follow with the number
-of entitled notes that the keeper cannot read, and six with the record time."""
+"""The salt prefixes of a transaction that collects income; they say how it is passed on.
+
+Two bytes follow with the number of entitled notes that the keeper cannot read, and six with the record time.
+"""
 PASSED_ON: Final = b"p2pl:"
-"""Begins the salt of the service's payments from a pool's collected income. Any other was made by hand."""
+"""The salt prefix of the service's payments from a pool's collected income. A payment without it was made by hand."""
 
 
 def paid_by_hand(collection: bytes, account: bytes) -> bytes:
@@ -232,7 +234,7 @@ class Register:
         return [money for (money,) in self.db.execute("SELECT DISTINCT money FROM collections WHERE in_notes")]
 
     def _assume_sent(self) -> None:
-        """Never repeat a public payment whose outcome may be in a pruned block."""
+        """Assume that public payments were sent if their outcome may be in a pruned block, so that none is repeated."""
         for (signed,) in self.db.execute("SELECT signed FROM outbox").fetchall():
             transaction = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction
             if isinstance(transaction.operations[0], Transfer | PayPoolIncome):
@@ -281,7 +283,7 @@ class Register:
                 self._pass_on(identifier, transaction.salt, operation, height)
 
     def _pass_on(self, identifier: bytes, salt: bytes, operation: PayPoolIncome, height: int) -> None:
-        """Record a collection or a payment, also of a predecessor unless it collected into its own account."""
+        """Record a collection or a payment. A predecessor's count too, unless it collected into its own account."""
         asset, money = operation.asset, operation.money
         is_segregated = operation.target == pool_account(asset)
         self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [salt])

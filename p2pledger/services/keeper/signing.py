@@ -112,7 +112,7 @@ class Keeper:
 
     @asynccontextmanager
     async def current(self) -> AsyncIterator[None]:
-        """Hold the register, brought up to the node's final state."""
+        """Lock the register, and update it to the node's final state."""
         async with self._lock:
             await self.register.follow(self.now_ms)
             yield
@@ -197,7 +197,7 @@ class Keeper:
             return tickets.take(self._db, receiver, (await self.policy(receiver)).version, payer, is_keeper=is_keeper)
 
     async def check(self, transaction: Transaction, number: int, account: bytes, consent: Consent) -> None:
-        """Raise the error that ``submit`` would for one leg."""
+        """Validate one leg, raising the error that ``submit`` would raise."""
         async with self.current():
             await self._checked(transaction, number, account, consent)
 

@@ -1,8 +1,8 @@
 """Translates a company's journal into an OCF package.
 
 OCF 1.2 has no consolidation, so certificates that end together each get a transaction that names the same successors.
-It also leaves open how options follow a split: a grant is written as it was made, and an import splits it again.
-What it has no field for, such as the day on which a holder left, is a ``Remark`` in the comments of the issuance.
+It also leaves open how options follow a split: a grant is written as it was made, and an import splits it again. Data
+without an OCF field, such as the day on which a holder left, become a ``Remark`` in the comments of the issuance.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ Json = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Exported:
-    """The names of the files, and the number of entries of the journal that they cover."""
+    """The result of an export: the file names, and the number of journal entries that they cover."""
 
     files: tuple[str, ...]
     entries: int
@@ -101,7 +101,7 @@ class _Export:
         self._records: dict[str, Json] = {}
         """The issuances of certificates, grants and open records, by label."""
         self._vesting_under = defaultdict[str, list[str]](list)
-        """By certificate: the records whose unvested shares it holds."""
+        """For each certificate, the records whose unvested shares it holds."""
         self._splits: dict[bytes, Json] = {}
         self._exercise: Json = {}
         self._numbers = count(1)
@@ -390,7 +390,7 @@ class _Export:
         self._schedule(fields, terms, terms.label)
 
     def _restricted(self, label: str) -> Json:
-        """Return the issuance of a certificate that gets vesting terms. It can state only its newest ones."""
+        """Return the issuance of a certificate that gets vesting terms. An issuance can state only the newest terms."""
         fields = self._issuances[label]
         fields.pop("vestings", None)
         if fields.pop("comments", None):

@@ -1,7 +1,7 @@
 """One run of an import: read, check, create parties and assets, enter the history, issue the shares.
 
 Like ``importing/``, it keeps no state of its own. The ledger has the number and the digest of the entries so far, so a
-later run recognises its own beginning, and continues.
+later run can verify them and resume.
 """
 
 from __future__ import annotations
@@ -162,7 +162,10 @@ class _Choices:
 
 
 class _Standing(Standing):
-    """Enters parties and assets. A new account also derives from the company, so other imports recognise it."""
+    """Enters parties and assets.
+
+    A new account's identifier also derives from the company, so other imports recognise it.
+    """
 
     company = ""
 
@@ -275,7 +278,10 @@ class _Run:
         await self._standing.check()
 
     def _check_namesake(self, item: Item, name: str, option: str, companies: Sequence[str]) -> None:
-        """Name an existing party. Refuse an individual whom the import of one of these companies has created."""
+        """Report the use of an existing party.
+
+        Refuse an individual who was created by the import of one of these companies.
+        """
         market = self._market
         if (account := market.find_party(name)) is None or account.hex() == item.id:  # An export names accounts.
             return

@@ -71,9 +71,9 @@ class Options:
         self._expiries: list[tuple[int, str]] = []
         self._expired: set[str] = set()
         self._forfeited = Counter[str]()
-        """By the grant of a leaver: its unvested options, until a cancellation in the package states them."""
+        """For each grant of a leaver, its unvested options, until a cancellation in the package states them."""
         self._without_window: dict[str, Item] = {}
-        """The grants whose holder has left, by this event, for a reason that their terms do not cover."""
+        """The grants whose holder left for a reason that their terms do not cover, each with the leaving event."""
 
     def _row(self, security: str) -> GrantRow:
         row = grant_of(self._recorder.replay.books, grant_id(self._recorder.identities.company, self.labels[security]))
@@ -186,7 +186,7 @@ class Options:
         return self._package.warnings.add("a repriced grant continues as", label)
 
     def held_by(self, holder: str) -> list[str]:
-        """Return the open grants of a stakeholder that no leaving has affected."""
+        """Return a stakeholder's open grants that no leaver event has affected."""
         own = (each for each in self.labels if self._recorder.issuances[each].text("stakeholder_id") == holder)
         return [each for each in own if each not in self._forfeited and self._row(each).outstanding]
 

@@ -53,7 +53,7 @@ _RENAMED: Final = {
 
 
 class BadPackage(InvalidInput):
-    """All ``errors`` that one run has found, a line for each. Its code is that of the first."""
+    """An invalid package. It has all ``errors`` of one run, one per line, and the code of the first."""
 
     def __init__(self, errors: Sequence[InvalidInput]) -> None:
         lines = "".join(f"\n  {each}" for each in errors)
@@ -62,7 +62,7 @@ class BadPackage(InvalidInput):
 
 
 class Notes:
-    """Sentences, each with the objects that it concerns."""
+    """A collection of notes, each with the objects that it concerns."""
 
     def __init__(self) -> None:
         self._subjects: defaultdict[str, dict[str, None]] = defaultdict(dict)
@@ -172,7 +172,7 @@ class Item:
         return self._parts[name]
 
     def skip(self, *names: str) -> None:
-        """Mark fields, by default all, as dealt with."""
+        """Mark fields, by default all, as handled."""
         self._read.update(names or self.values)
         for name in names or self.values:
             self._parts.pop(name, None)
@@ -181,7 +181,7 @@ class Item:
         return name in self._read
 
     def is_skipped(self, name: str) -> bool:
-        """Whether a part has been dealt with as a whole."""
+        """Whether a part has been marked as handled as a whole."""
         return name in self._read and name not in self._parts
 
     def raw_texts(self, name: str) -> list[str]:

@@ -27,15 +27,15 @@ _RETURNS: Final = {
 
 
 class Pools:
-    """Quantities are smallest units of the class of a security, or of the first class of a plan."""
+    """Translates stock plans. Quantities are in smallest units of a security's class, or of a plan's first class."""
 
     def __init__(self, recorder: Recorder) -> None:
         self._recorder, self._package = recorder, recorder.package
         self._names: dict[str, str] = {}
         self._sizes: dict[str, int] = {}
-        """By plan: the size of the ledger's pool, but negative if the plan is overdrawn."""
+        """For each plan, the size of the ledger's pool; negative if the plan is overdrawn."""
         self._spent = Counter[str]()
-        """By plan: how much smaller that is than the plan."""
+        """For each plan, the amount by which the ledger's pool is smaller than the plan."""
         self._origins: dict[str, Item] = {}
         """The plan of each security."""
         self._returned, self._retired = Counter[str](), Counter[str]()

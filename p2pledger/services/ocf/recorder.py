@@ -1,4 +1,4 @@
-"""The journal that an import plans, and the classes that it creates on the way."""
+"""Builds the journal that an import will enter, and creates share classes as they are needed."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _ROUNDINGS: Final[Mapping[str, Callable[[Fraction], int]]] = {
 
 @dataclass(frozen=True, slots=True)
 class Identities:
-    """The ledger's identifiers for those of a package, and for a currency."""
+    """Maps a package's identifiers and currencies to the ledger's identifiers."""
 
     company: bytes
     account: Callable[[str], bytes]
@@ -65,7 +65,7 @@ def plan_classes(plan: Item) -> list[str]:
 
 
 class Recorder:
-    """Applies each event as the ledger will, so that a bad history is found before anything is sent."""
+    """Applies each event as the ledger will, so that an invalid history is found before anything is sent."""
 
     def __init__(self, package: Package, identities: Identities, rules_version: int) -> None:
         self.package, self.identities, self._rules_version = package, identities, rules_version
@@ -86,12 +86,12 @@ class Recorder:
         self._own_labels: dict[str, str] = {}
         self._mechanisms: dict[bytes, Item] = {}
         self._limits: dict[str, tuple[Item, str]] = {}
-        """The newest conversion of each asset, and the object and field with the newest limit of each class."""
+        """The source object and field of each asset's newest conversion, and of each class's newest limit."""
         self.holders: dict[str, None] = {}
         """The stakeholders that have had a security."""
 
     def class_of(self, issuance: Item) -> str:
-        """Return the class of a security. That of a grant may follow from its plan, or from being the only one."""
+        """Return a security's class. A grant's class may follow from its plan, or be the company's only class."""
         identifier = issuance.text("stock_class_id", "")
         if not identifier:
             plan = self.plans.get(issuance.text("stock_plan_id", ""))
@@ -145,9 +145,10 @@ class Recorder:
             self.package.warnings.add("a vesting event has no effect, by its security's terms or end", item.id)
 
     def note_date(self, item: Item, successor: Item, sources: Sequence[Item] = ()) -> None:
-        """Check a successor's date. Title passes with the transaction, but it often keeps a date of its ``sources``.
+        """Check the date of a successor security.
 
-        Any other date is a second date for the same change of title, unless the holder and the class stay the same.
+        Title passes on the transaction's date, but a successor often keeps the date of one of its ``sources``. Any
+        other date contradicts the transaction's, unless the holder and the class stay the same.
         """
         if (day := successor.day("date")) == item.day("date"):
             return
@@ -160,7 +161,7 @@ class Recorder:
             self.package.refuse_unless_ignored(successor, "date", what)
 
     def label(self, kind: str, text: str, limit: int = 40) -> str:
-        """Return a label that nothing of this kind has yet."""
+        """Return a label that is not yet used within this kind."""
         label = base = clipped(text, limit) + "/" * (serial_of(clipped(text, limit)) >= MAX_SERIAL)
         while (kind, label) in self._labels:
             self._labels[kind, base] += 1

@@ -155,7 +155,10 @@ class Records:
             )
 
     def restrict(self, security: str, *, is_late: bool = False) -> None:
-        """Keep the vesting of a new certificate. ``is_late``: an export has named today as the day of its record."""
+        """Record the vesting of a new certificate.
+
+        ``is_late`` means that an export gave today as the day of its record.
+        """
         recorder, issuance = self._recorder, self._recorder.issuances[security]
         if issuance.type != "TX_STOCK_ISSUANCE" or not (issuance.has("vestings") or issuance.has("vesting_terms_id")):
             return

@@ -30,7 +30,7 @@ _VIEWS: Final = {view.name: view.respond for view in CAP_TABLE.views}
 
 
 class _Rows:
-    """A state of a few rows."""
+    """A small in-memory state."""
 
     def __init__(self, rows: Iterable[tuple[tuple[int, bytes], bytes | None]] = ()) -> None:
         self._rows = {place: row for place, row in rows if row is not None}
@@ -66,14 +66,14 @@ class Replay:
         return Journal(self.books, self.company, self.day, max(1, self.day * DAY_MS))
 
     def apply(self, event: Event) -> Event:
-        """Return the event as the ledger would keep it. Raises ``Refused`` as the ledger would."""
+        """Apply an event, and return it as the ledger would store it. Raises ``Refused`` as the ledger would."""
         self._state, journal = None, self.journal
         event = apply_event(journal, event)
         journal.put(replace(journal.row, entries=journal.row.entries + 1, is_live=True))
         return event
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """As a client's ``view``. The height is 0, because no block has this state."""
+        """Answer a view like a client's ``view``. The height is 0, because no block has this state."""
         return Viewed(0, b"", self.respond(kind, name, *arguments))
 
     def respond(self, kind: type[_T], name: str, *arguments: Value) -> _T:

@@ -11,7 +11,7 @@ from p2pledger.services.ocf.terms import condition_name, read_terms, read_vestin
 
 
 class Schedule(TypedDict):
-    """Fields of ``GrantOptions`` and ``AddRecord``."""
+    """A vesting schedule, as fields of ``GrantOptions`` and ``AddRecord``."""
 
     start_day: int
     allocation: Allocation

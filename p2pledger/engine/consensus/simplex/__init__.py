@@ -1,10 +1,10 @@
 """Simplex: finality by a quorum, three message delays after a proposal. Messages in, effects out.
 
 B. Chan and R. Pass, "Simplex Consensus: A Simple and Fast Consensus Protocol", TCC 2023 (eprint 2023/463), in the
-dialect that says *view* for the paper's iteration and knows three votes, *notarise*, *nullify* and *finalise*, where
+variant that says *view* for the paper's iteration and knows three votes, *notarise*, *nullify* and *finalise*, where
 the paper votes for a block, votes for the dummy block, and finalises. docs/operating/consensus-engines.md says what it
-promises, what it assumes and where the dialect departs. The marks [P1] to [P5] are the five steps of an iteration, in
-the order in which the paper describes them; [D] marks what the dialect or this house adds.
+promises, what it assumes and where the variant departs. The marks [P1] to [P5] are the five steps of an iteration, in
+the order in which the paper describes them; [D] marks what the variant or this implementation adds.
 
     [P1] leader proposal    the leader of view v proposes a block on a notarised parent p, where every view between
                             p's and v is nullified
@@ -22,7 +22,7 @@ ancestors. Nothing here depends on time. The engine keeps three promises for it,
 is a record on the disk before it is a message: one notarise vote in a view; never finalise and nullify in one view;
 one proposal in a view that it leads (its proposal is its notarise vote).
 
-**Why it goes on.** Nobody waits for anything but certificates and its own timer, never for payload: a certificate for
+**Why it is live.** Nobody waits for anything but certificates and its own timer, never for payload: a certificate for
 view v, of any kind, leads into v + 1 wherever the node was. One honest leader whose proposal reaches everybody in time
 is enough for finality. Lost messages are made good by resending, late nodes by asking.
 

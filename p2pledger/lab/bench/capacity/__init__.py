@@ -1,54 +1,58 @@
 """Measures the largest useful block size, and the bottleneck: ``p2pledger bench capacity``.
 
-Definition. S is the capacity of a block: the bytes of all batches that it may name. For each S,
+**Definition.** S is the capacity of a block: the bytes of all batches that it may name. Each S is measured in two
+parts. Part (a) saturates the network and measures T_S, the mean interval between consecutive full blocks. Part (b), a
+*probe*, offers 0.9 S / T_S bytes a second, open-loop, for N blocks after a warm-up.
 
-    (a) the network is saturated, and T_S measured: the mean interval between consecutive full blocks;
-    (b) it is offered 0.9 S / T_S bytes a second, open-loop, for N blocks after a warm-up.
+**Passing.** A probe passes if five conditions hold. Every order due in the window was committed before the drain limit
+(five times the objective), and none was rejected. The backlog did not grow: the 95 % upper bound of its slope is at
+most 1 % of the offered rate. The 99th percentile of latency is within the objective. Blocks were 85 % full on average.
+No slot failed: under simplex no view was nullified, and under dpos and poa no slot was missed or reverted while there
+was work.
 
-A probe (b) *passes* when every order due in the window was committed before the drain limit (five times the objective)
-and none was rejected, the backlog did not grow (the upper bound at 95 % of its slope is at most 1 % of the offered
-rate), the 99th percentile of latency is within the objective, blocks were 85 % full on average, and no slot failed
-(under simplex: no view was nullified; under dpos and poa: none was missed or reverted while there was work). One that
-fails is tried again with less, in tenths of S / T_S, down to 0.3: so each S has a last pass and a first fail. What a
-probe carried while it was offered too much says where to go on. Where T_S alone exceeds the objective no probe could
-pass, and none is made.
+A failed probe is repeated with less load, in tenths of S / T_S, down to 0.3. So each S has a highest passing and a
+lowest failing load. The throughput of an overloaded probe suggests the next load. If T_S alone exceeds the objective,
+no probe could pass, and none is run.
 
-Blocks of S. A block takes some time whatever it holds, and some for each byte: below full load blocks of a network that
-makes them as fast as it can come sooner than full ones do, so they are emptier than the load says (of 0.9 S / T_S some
-were 41 % full), and a probe of them says nothing about S. An operator who wants blocks of S sets the interval to fit.
-So in (b) the least interval between blocks, a parameter of the network, is such that blocks come 90 % full under this
-load: on average every (0.9 / share) T_S. A block takes the longer of that interval and of its own time, which depends
-on its leader's place and wavers around T_S. At this load its own time is less than that of a full one, by nothing where
-distance is all of it, by much where the network was swamped in (a): a tenth is taken. So the interval is the I for
-which the mean of max(I, 0.9 t) over the times t between full blocks in (a) is (0.9 / share) T_S. Should they be too
-empty all the same while everything else was kept (the machine was slower in (a)), they are probed again under the same
-load, with the interval longer by 0.9 over the fill. Where no parameter sets a pace (dpos and poa have their slots) the
-next probe offers *more* instead, by as much, and never more than S / T_S: less load could only make emptier blocks.
-What failed by its fill alone is no limit of the network, and so neither last pass nor first fail.
+**Keeping blocks full.** A block costs a fixed time plus a time per byte. Below full load, an unpaced network therefore
+makes blocks faster and emptier than the load suggests (at 0.9 S / T_S some were 41 % full). Such a probe says nothing
+about S. So (b) does what an operator would do: it sets the minimum block interval, a network parameter, such that
+blocks are 90 % full. They then come every (0.9 / share) T_S on average.
 
-Bytes are those of batches. What the frames of the batches take (as many to a block as in (a)) is not offered as orders.
-Where the generator at its fastest cannot fill blocks as fast as they come, (a) is measured at the interval in which it
-does: T_S is then the generator's, and so says what binds.
+A block takes the longer of that interval and its own time, which depends on its leader's location and varies around
+T_S. At this load its own time is less than a full block's: no less if distance dominates, much less if the network was
+swamped in (a). The model assumes a tenth less. So the interval is the I for which the mean of max(I, 0.9 t), over the
+times t between full blocks in (a), is (0.9 / share) T_S.
 
-The *frontier* is S -> bytes a second that it sustains. The *capacity* is the smallest S that reaches 95 % of the best
-of them: a larger block buys nothing but latency. *What binds* is found by taking one thing away at a time (distance,
-the bound of the uplinks, the disk, half of the signatures, the number of batches) and saturating again: what gives the
-most more is what binds, if it gives a tenth at least.
+If a probe fails only because its blocks are too empty (the machine was slower in (a)), it is repeated under the same
+load, with the interval multiplied by 0.9 / fill. Under dpos and poa the slots fix the pace, so the next probe raises
+the load by that factor instead, up to S / T_S: less load would only empty the blocks further. A probe that fails by its
+fill alone shows no limit of the network, and counts as neither passed nor failed.
 
-Where blocks come by luck (pow, pos) no slot can fail, and the question is how many blocks are made in vain. There are
-two capacities then: *connectivity*, the largest S at which 90 % of the nodes know a block before the next one is due
-(Croman et al. 2016), and *security*, the largest S at which at most 1 % of the blocks find a rival, from the integral
-of the weight that does not know a block yet (``propagation.stale_share``). Under pos two may win the same slot, so a
-share of the blocks finds a rival however small they are; where that alone is too much a row says so. All this is from
-(a) alone; unless ``quick``, from four runs of it under four seeds.
+Bytes are those of batches, so the offered orders leave room for the batches' framing (as many batches per block as in
+(a)). If the generator cannot fill blocks as fast as they come, (a) uses an interval at which it can. T_S then measures
+the generator, which is reported as the bottleneck.
 
-``quick`` has ten minutes whatever the machine does. First all sizes are saturated (the fit needs all of them), then
-each is probed once, with 200 blocks or 40 s, or less where that would take more than its share of the time; other loads
-are tried, and one thing after another is taken away, in the time that is left. A size for which there is none is told
-as not measured, and a run that is under way at the end is interrupted. Its answer is *indicative*, its failed slots
-are those of all probes at the answer, whether they passed or not. Otherwise the answer and the next size up are
-confirmed with 3,000 blocks under two seeds, whose failed slots are told with the exact upper bound of what that says
-about others.
+**Results.** The *frontier* maps each S to the bytes a second that it sustains. The *capacity* is the smallest S that
+reaches 95 % of the best rate: a larger block only adds latency. The *bottleneck* is found by removing one constraint at
+a time (distance, the uplink limit, the disk, half of the signatures, the number of batches) and saturating again. It is
+the constraint whose removal gains most, if that is at least a tenth.
+
+**Lottery engines.** Under pow and pos no slot can fail, so the stale block rate is measured instead. There are two
+capacities. *Connectivity* is the largest S at which 90 % of the nodes know a block before the next one is due (Croman
+et al. 2016). *Security* is the largest S at which at most 1 % of the blocks have a rival, computed from the integral of
+the weight that does not know a block yet (``propagation.stale_share``). Under pos two producers may win the same slot,
+so even tiny blocks have rivals; the row says so if that alone exceeds the limit. These figures come from (a) alone:
+from four runs with different seeds, unless ``quick``.
+
+**Quick mode.** ``quick`` is limited to ten minutes on any machine. It first saturates all sizes, since the fit needs
+them all. It then probes each once, for 200 blocks or 40 s, or less if that would exceed its share of the time. The
+remaining time goes to other loads and to the bottleneck search. A size that gets no time is reported as not measured,
+and a run that is under way at the end is interrupted. The answer is *indicative*, and its failed slots are those of all
+probes at that size, passed or not.
+
+Without ``quick``, the answer and the next larger size are confirmed with 3,000 blocks under two seeds. Their failed
+slots are reported with the exact upper confidence bound of the failure rate.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The time budget of a capacity measurement.
 
-A quick one has ten minutes whatever the machine does: each kind of runs is to be done by its moment, and a run that is
-under way at the end is interrupted.
+A quick measurement is limited to ten minutes on any machine. Each phase has a deadline, and a run that is under way at
+the end is interrupted.
 """
 
 from __future__ import annotations
@@ -43,8 +43,10 @@ _PREPARED_PER_S: Final = 15_000.0
 NO_TIME: Final = "not measured: a quick measurement is limited to ten minutes"
 """Why a size has no figures."""
 Start = Callable[[Plan, float | None], dict[str, Any]]
-"""Runs a plan in a fresh process, within so many seconds, keeps the run, and gives its values. P2PLedgerError with the
-code ``overdue`` if it took longer."""
+"""Runs a plan in a fresh process with a timeout in seconds, stores the run, and returns its values.
+
+Raises P2PLedgerError with the code ``overdue`` on a timeout.
+"""
 Run = Callable[[Plan], dict[str, Any]]
 """Like ``Start``, limited to the remaining time."""
 
@@ -75,12 +77,14 @@ class Budget:
         return run
 
     def allows(self, seconds: float, until_s: float, rate: float) -> bool:
-        """Whether a run with such a window and so many orders a second would be done by then."""
+        """Return whether a run with this window and order rate would finish by ``until_s``."""
         taken_s = max(self._around_s) + seconds * (1 + rate / _PREPARED_PER_S)
         return not self.is_quick or self._spent_s + taken_s <= until_s
 
     def window_s(self, least_s: float, wanted_s: float, until_s: float, rate: float, runs: int) -> float | None:
-        """So long the next of ``runs`` windows may be, if each gets as much time; None where that is too short."""
+        """Return the length of the next of ``runs`` windows that share the time equally; None if it
+        would be too short.
+        """
         if not self.is_quick:
             return wanted_s
         share_s = ((until_s - self._spent_s) / runs - max(self._around_s)) / (1 + rate / _PREPARED_PER_S)

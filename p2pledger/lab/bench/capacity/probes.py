@@ -1,4 +1,4 @@
-"""Probes: blocks of a size under a share of the load that saturates them, part (b) of the definition."""
+"""Runs probes, part (b) of the definition: one block size under a share of its saturation load."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _LOWER_SHARES: Final = (0.8, 0.7, 0.6, 0.5, 0.4, 0.3)
 _CARRIED: Final = 0.95
 """After an overloaded probe, the next one offers at most this share of the throughput that it reached."""
 _PACES: Final = 3
-"""Most probes of one load, where blocks are too empty."""
+"""The most probes at one load, if blocks come out too empty."""
 
 
 @dataclass(frozen=True, slots=True)

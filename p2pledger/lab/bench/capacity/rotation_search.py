@@ -41,7 +41,7 @@ __all__ = ["search_by_turn"]
 _BEST_SHARE: Final = 0.95
 """Share of the best rate that the capacity has to reach."""
 _PROBE_BLOCKS: Final = 200
-"""Blocks of a probe."""
+"""The number of blocks in a probe."""
 _QUICK_SECONDS: Final = 40.0
 """Longest window of a probe in a quick measurement."""
 _PROBE_LEAST_S: Final = 20.0
@@ -49,13 +49,13 @@ _PROBE_LEAST_S: Final = 20.0
 fluctuates by a tenth of a second's load.
 """
 _CONFIRM_BLOCKS: Final = 3_000
-"""Blocks of a probe that confirms."""
+"""The number of blocks in a confirming probe."""
 _CONFIRM_SEEDS: Final = 2
-"""Seeds under which it is confirmed."""
+"""The number of seeds for the confirming probes."""
 _NEXT_SIZE: Final = 1.25
 """The assumed ratio of the next size's block time to the last one's, until it is measured."""
 _FIRST_GUESS_S: Final = 0.2
-"""Seconds that a block of the first size is taken to last."""
+"""The assumed block time of the first size, in seconds."""
 
 
 def search_by_turn(settings: Settings, start: Start, left: Budget, keep: Keep) -> tuple[Rows, dict[str, Any]]:
@@ -140,8 +140,8 @@ def _why_no_probe(found: Saturated, objective_ms: float) -> str:
 def _frontier(settings: Settings, rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Return for each size its sustained rate, and the highest passing and lowest failing share of S / T_S.
 
-    0 bytes a second where all that was tried failed; None where nothing was, where its blocks were too empty to say so,
-    or where no run had figures.
+    The rate is 0 if all probes failed. It is None if there was no probe, its blocks were too empty, or no run had
+    figures.
     """
     frontier = []
     for size_bytes in settings.sizes:
@@ -167,7 +167,7 @@ def _failures(
     capacity: int,
     run: Run,
 ) -> dict[str, Any]:
-    """How many slots failed at the capacity, and the exact bound at 95 %; confirmed with many blocks unless quick.
+    """Return the failed slots at the capacity and their exact 95 % bound, confirmed with many blocks unless quick.
 
     It counts all probes at that size, since those that passed had no failure by definition.
     """

@@ -31,11 +31,11 @@ __all__ = [
 ]
 
 SHARE: Final = 0.9
-"""Share of S / T_S that is probed first, and how full blocks are meant to be then."""
+"""The share of S / T_S that is probed first. It is also the target fill of the blocks."""
 _SOONER: Final = 0.9
 """The block time at a probe's load, as a share of a full block's time under saturation."""
 FULL: Final = 0.85
-"""Share of its capacity from which on a block is full."""
+"""The fill at which a block counts as full."""
 DRAIN_OBJECTIVES: Final = 5
 """How long to wait for an order, in multiples of the latency objective."""
 QUICK_WARMUP_S: Final = 5.0
@@ -49,11 +49,11 @@ _LEAST_FULL: Final = 5
 _HEADROOM: Final = 1.8
 """The load offered for saturation, as a multiple of the estimated capacity."""
 _ATTEMPTS: Final = 3
-"""Most runs in which it is tried to fill the blocks of one size."""
+"""The most runs that try to fill the blocks of one size."""
 _MOST_PER_S: Final = 9_000.0
 """Most orders a second that the generator is asked for."""
 _ORDER_BYTES: Final = 460.0
-"""Bytes of an order, before any was seen."""
+"""The assumed size of an order, until one is measured."""
 BY_LUCK: Final = ("pow", "pos")
 """The engines that assign slots by lottery."""
 
@@ -68,9 +68,9 @@ class Saturated:
     order_bytes: float
     times: tuple[BlockTimes, ...]
     faults: tuple[str, ...] = ()
-    """Why the run was not correct; then it says nothing else."""
+    """The reasons why the run was incorrect. If there are any, the other fields mean nothing."""
     paced_ms: int = 0
-    """The least interval between its blocks, where the generator could not fill them as they came."""
+    """The minimum block interval that was set because the generator could not fill faster blocks."""
 
     @property
     def interval_s(self) -> float | None:
@@ -88,11 +88,11 @@ class Saturated:
         return max(self.size_bytes / 2, self.size_bytes - BATCH_OVERHEAD_BYTES * batches) / self.order_bytes
 
     def rate_of(self, share: float) -> float:
-        """Orders a second that make this share of S / T_S."""
+        """Return the orders per second that amount to this share of S / T_S."""
         return share * self.orders_per_block / fmean(self.intervals_s)
 
     def pace_s(self, share: float) -> float:
-        """The least interval between blocks with which they come 90 % full at this share of S / T_S."""
+        """Return the minimum block interval that makes blocks 90 % full at this share of S / T_S."""
         needed_s = max(1.0, SHARE / share) * fmean(self.intervals_s) * len(self.intervals_s)
         own_s = sorted(_SOONER * interval_s for interval_s in self.intervals_s)
         # Above the k shortest ones, and not above the next, it takes their place in the sum.
@@ -122,7 +122,7 @@ def saturating_s(settings: Settings, guess_s: float) -> tuple[float, float]:
 
 
 def saturating_rate(size_bytes: int, guess_s: float) -> float:
-    """Orders a second."""
+    """Return the orders per second to offer for saturating blocks of this size."""
     return min(_MOST_PER_S, _HEADROOM * size_bytes / (_ORDER_BYTES * guess_s))
 
 

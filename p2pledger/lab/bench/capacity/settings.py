@@ -1,4 +1,4 @@
-"""What to measure, and the plans of runs with blocks of a size."""
+"""The settings of a capacity measurement, and the plan of a run for each block size."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import InvalidInput
 __all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "pace_parameters", "sized"]
 
 DEFAULT_SIZES: Final = (16_384, 40_000, 100_000, 250_000, 640_000, 1_640_000)
-"""Sizes of blocks over two decades."""
+"""Block sizes that span two orders of magnitude."""
 _MIN_BATCH_BYTES: Final = 800
 """A batch must hold any one trade."""
 FOUR_REGIONS: Final = """\
@@ -32,7 +32,7 @@ nodes = ["VENUE-A"]
 [regions.tokyo]
 nodes = ["VENUE-B"]
 """
-"""The links of four validators in four cities, where no other network is named."""
+"""The default network: four validators in four cities."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class Settings:
     plan: Plan
 
     def check(self) -> Settings:
-        """InvalidInput or BadConfiguration where it cannot be run."""
+        """Return the settings if they can be run. Raises InvalidInput or BadConfiguration."""
         if len(self.sizes) < 2 or list(self.sizes) != sorted(set(self.sizes)) or self.sizes[0] < 16_384:
             raise InvalidInput("at least two ascending sizes of 16,384 bytes or more are required", code="usage")
         if not 0 < self.objective_ms < inf:
@@ -69,8 +69,9 @@ class Settings:
 
 
 def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
-    """The parameters that make a block come every so many milliseconds: at the soonest (simplex), by the clock (dpos,
-    poa) or on average (pow, pos). For pow that depends on the machine, whose hashes are counted now."""
+    """Return the parameters that set this block interval: as a minimum (simplex), exactly (dpos, poa) or on average
+    (pow, pos). For pow, this measures the machine's hash rate.
+    """
     if engine == "simplex":
         return _least_interval(interval_ms)
     if engine == "pos":
@@ -80,7 +81,7 @@ def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
 
 
 def sized(plan: Plan, size_bytes: int, **parameters: int) -> Plan:
-    """The plan with blocks of this capacity: every maker's batches find room in it."""
+    """Return the plan with this block capacity, and with batch limits such that every maker's batches fit."""
     batch_bytes = min(262_144, max(_MIN_BATCH_BYTES, size_bytes // max(2, plan.validators)))
     room = {
         "block_bytes": size_bytes,

@@ -30,7 +30,7 @@ def empty_row(size_bytes: int) -> dict[str, Any]:
 
 
 def judge(run: Mapping[str, Any], fill: float, objective_ms: float) -> list[str]:
-    """Why a probe does not pass; empty if it does."""
+    """Return the reasons why a probe fails; empty if it passes."""
     why = why_unusable(run)
     histogram = histogram_of(run)
     # What became final after its client had given up is committed, and late all the same.

@@ -43,7 +43,10 @@ _NOISE: Final = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """``basis`` is measured or modelled. A count has the number of cases that were tried in ``out_of``."""
+    """One value of the comparison.
+
+    ``basis`` is measured or modelled. For a count, ``out_of`` is the number of cases tried.
+    """
 
     value: float
     basis: str
@@ -100,7 +103,7 @@ _Value = float | tuple[int, int] | None
 
 def _figures(ways: Mapping[str, Findings]) -> Iterator[Figure]:
     def figure(key: str, cost: str, title: str, of: Callable[[Findings], _Value], sign: int = -1) -> Figure:
-        """``sign`` is 1 where more is better."""
+        """Build one line of the comparison. ``sign`` is 1 if more is better."""
         cells: dict[str, Cell | None] = {}
         for way, findings in ways.items():
             found = of(findings)

@@ -14,7 +14,7 @@ BANK: Final = CASH.partition("@")[2]
 ISSUER: Final = REGISTERS[0]
 BOND: Final = f"{BONDS[0]}@{ISSUER}"
 BROKER: Final = "broker-1"
-"""It stands for all brokers, which have equal rights."""
+"""The broker that represents all brokers, since they have equal rights."""
 VICTIM: Final = "broker-2"
 PARTIES: Final = (*REGISTERS, BANK, BROKER)
 FALSE_UNITS: Final = 1_000
@@ -45,7 +45,7 @@ class Claim(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Dispute:
-    """``is_decided``: signatures alone support the true version, and not the false one."""
+    """A staged dispute. ``is_decided`` means that signatures alone support the true version and not the false one."""
 
     claim: Claim
     is_decided: bool

@@ -30,7 +30,7 @@ _PATIENCE_S: Final = 120.0
 _PATIENCE_PER_EXECUTION_S: Final = 0.005
 """The last trade of a burst waits until every node has executed all others, on shared cores."""
 _ONE_EPOCH: Final = {"epoch_blocks": 10_000_000, "replay_window": 1_000_000}
-"""Proofs need no validator-set proofs, and trades that are signed beforehand do not expire."""
+"""One long epoch, so that proofs need no validator-set proofs and trades signed in advance do not expire."""
 _WORLD: Final = World(
     BROKERS,
     tuple(Instrument(isin, "Government bond", REGISTERS) for isin in BONDS),

@@ -39,7 +39,7 @@ _PAIR: Final = Setup(2, Topology())
 _PAIR_RATE: Final = 40
 _PAIR_SECONDS: Final = 3.0
 _PAIR_WARMUP_S: Final = 1.5
-"""The first blocks import modules and fill caches, which is no cost of a wake-up."""
+"""The warm-up in seconds. The first blocks import modules and fill caches, which is not part of a wake-up's cost."""
 _SHAPE: Final = LinkShape(latency_us=5_000)
 _SMALL_BYTES: Final = 200
 _LARGE_BYTES: Final = 200_000

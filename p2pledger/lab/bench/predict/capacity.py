@@ -28,7 +28,7 @@ from p2pledger.lab.bench.predict.trial import LIMIT_S, Sample, Setup, Trial
 MAX_UTILISATION: Final = 0.9
 """The share of a resource that counts as sustainable."""
 SLOT_US: Final = 25_000
-"""Under load, a client sends one message in this time."""
+"""The interval between a client's messages under load."""
 PROBE_VALIDATORS: Final = 7
 _PROBES: Final = ((5, 2.0), (280, 2.0), (3_500, 1.5))
 """Rates and seconds. Blocks, batches and trades each dominate the cost of one probe."""
@@ -45,16 +45,16 @@ class UnitCosts:
     batch_us: float
     trade_us: float
     batches_per_s: float
-    """Made by one validator that always has trades."""
+    """The batch rate of one validator that always has trades."""
     link_bytes: float
-    """Sent per trade and receiver."""
+    """The bytes sent per trade and receiver."""
     growth_s: float
     """Relative rise of the latency for each trade per second."""
 
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """``trades_per_s`` is 0 if the simulated rate already misses the objective."""
+    """The modelled capacity. ``trades_per_s`` is 0 if the simulated rate already misses the objective."""
 
     trades_per_s: int
     limited_by: str

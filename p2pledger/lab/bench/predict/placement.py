@@ -16,7 +16,7 @@ from p2pledger.primitives.names import suggestion
 DEFAULT_REGIONS: Final = ("frankfurt", "london", "virginia", "singapore", "tokyo")
 _UPLINK_BYTES_PER_S: Final = 125_000_000
 _NAMED: Final = 28
-"""Validators that have the names of a local cluster, and with them its keys and its order of leaders."""
+"""The number of validators that get a local cluster's names, and therefore its keys and leader order."""
 
 
 def names_of(count: int) -> tuple[str, ...]:

@@ -47,7 +47,7 @@ _OVERLOAD: Final = 1.3
 
 @dataclass(frozen=True, slots=True)
 class Prediction:
-    """For validators with a machine each. A percentile is None if too many trades did not settle."""
+    """The prediction for validators on separate machines. A percentile is None if too many trades did not settle."""
 
     validators: int
     p50_ms: float | None

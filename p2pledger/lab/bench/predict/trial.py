@@ -56,9 +56,9 @@ class Sample:
 
     rate: float
     latencies_ms: Sequence[float]
-    """Of the trades after the warm-up, ascending; infinite for a trade that did not settle."""
+    """The latencies of the trades after the warm-up, ascending; infinite for a trade that did not settle."""
     settled_per_s: float
-    """Between the warm-up and the end of the window."""
+    """The settlement rate between the warm-up and the end of the window."""
     elapsed_s: float
     trades: int
     trade_bytes: float
@@ -71,7 +71,7 @@ class Sample:
 
 
 class Silent:
-    """Progress that nobody watches."""
+    """A progress receiver that discards everything."""
 
     def say(self, sentence: str, /) -> None:
         pass
@@ -93,7 +93,10 @@ class Trial:
         meter_ns: Callable[[], int] = time.thread_time_ns,
         on_commit: Callable[[Sequence[Record]], None] = lambda records: None,
     ) -> None:
-        """``on_commit`` gets the commits of the first validator. For the other keywords see ``TimedNetwork``."""
+        """Open the network.
+
+        ``on_commit`` gets the commits of the first validator. For the other keywords see ``TimedNetwork``.
+        """
         consortium = Consortium.make(
             names_of(setup.validators), seed=setup.seed, brokers=len(BROKERS), parameters=setup.network_parameters()
         )

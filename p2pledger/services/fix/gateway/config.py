@@ -84,12 +84,12 @@ class TenantConfig:
     venue: str = ""
     assets: tuple[str, ...] = ()
     mic: str = ""
-    """The code by which orders may name that venue, or the tenant if it is one."""
+    """The market identifier code by which orders may name the default venue, or the tenant if it is a venue."""
 
 
 @dataclass(frozen=True, slots=True)
 class LedgerConfig:
-    """The directory of a cluster or an institution, or else a node's address and the genesis."""
+    """How to reach the ledger: the directory of a cluster or an institution, or a node's address and the genesis."""
 
     directory: Path | None = None
     host: str = ""

@@ -29,7 +29,7 @@ def hash_password(password: str) -> str:
 
 
 def admits(session: SessionConfig, given: Credentials) -> bool:
-    """Return whether a Logon has everything that its session demands. It takes about 0.1 s."""
+    """Return whether a Logon has all the credentials that its session requires. It takes about 0.1 s."""
     if session.certificate_sha256 and sha256(given.certificate or b"").digest() != session.certificate_sha256:
         return False
     try:

@@ -1,6 +1,7 @@
-"""An account's executions: pushed by the node as its blocks become final, and read from an index to catch up.
+"""Streams an account's executions. The node pushes them as blocks become final, and an index supplies older ones.
 
-Both have the same entries at the same positions. A node keeps only its newest ones, and one of an earlier release none.
+Both sources have the same entries at the same positions. A node keeps only its newest executions, and a node of an
+earlier release keeps none.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 from p2pledger.services.fix.gateway.market import Market
 
 MAX_PAGE: Final = 512
-"""Executions in one transaction of the store, which bounds the pause for other tasks."""
+"""The most executions in one transaction of the store. It bounds the pause for other tasks."""
 _MAX_BOOKS: Final = 4_096
 _REACH_MS: Final = 1_000
 _PAUSE_S: Final = 0.05

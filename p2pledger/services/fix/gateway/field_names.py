@@ -1,6 +1,6 @@
 """The names of the standard fields that no request may have, for the text of a refusal.
 
-The terms of derivatives that FIX 5.0 SP2 has gained are left out, and are refused by their numbers.
+The derivatives fields that FIX 5.0 SP2 added are left out, and are refused by their numbers.
 """
 
 from typing import Final

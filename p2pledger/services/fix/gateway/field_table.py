@@ -59,7 +59,10 @@ def _number(value: int) -> Choice:
 
 
 class FieldTable:
-    """The fields of one message type. Those with ``choices`` are applied too. If ``is_open``, all others describe."""
+    """The fields of one message type.
+
+    Those with ``choices`` are applied too. If ``is_open``, all others are descriptive.
+    """
 
     def __init__(
         self,

@@ -60,7 +60,10 @@ class Cause(Enum):
 
 
 class Refusal(PeerFault):
-    """A request is refused with the answer of its own type. ``tag`` is the field at fault, if its answer has a code."""
+    """The refusal of a request, which is answered in its own reply type.
+
+    ``tag`` is the field at fault, if that reply has a code.
+    """
 
     code = "fix_refusal"
 
@@ -131,7 +134,7 @@ def _scaled(text: str, decimals: int) -> int:
 
 
 def require_positive(fields: Fields, tag: int, cause: Cause) -> None:
-    """Like ``positive``, without the cost of a fraction."""
+    """Validate a field as ``positive`` does, without building a fraction."""
     if not (DECIMAL.fullmatch(text := fields.get(tag)) and _scaled(text, _MAX_DECIMALS)):
         positive(fields, tag, cause)
 

@@ -73,7 +73,7 @@ def _parties(firm: str, contra: str, security: str, repeated: bytes) -> EncodedG
 
 
 def parties_in_44(parties: Iterable[Fields]) -> list[Fields]:
-    """Return those that FIX 4.4 can express, for the copy of an order from a later version."""
+    """Return the parties that FIX 4.4 can express, for the drop copy of an order from a later version."""
     known = (each for each in parties if each.get(Tag.PartyRole) in _ROLES_OF_44)
     return [each for each in known if each.get(Tag.PartyIDSource, _PROPRIETARY) in _SOURCES_OF_44]
 
@@ -94,7 +94,7 @@ class Fills:
                 self._calendars[book] = await self._calendar(book)
 
     async def refresh(self) -> None:
-        """Follow changes of the calendars."""
+        """Reload the calendars, which may have changed."""
         while True:
             await trio.sleep(_REFRESH_S)
             self._market.begin_round()

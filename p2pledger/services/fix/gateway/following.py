@@ -56,7 +56,7 @@ _CL_ORD_ID, _SECONDARY_ORDER_ID = Tag.ClOrdID.value, Tag.SecondaryOrderID.value
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
 _NO_MESSAGE: Final = b"lost"
-"""The digest of a recovered request, which no repetition matches."""
+"""The placeholder digest of a recovered request. No resent message matches it."""
 _CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
@@ -84,7 +84,7 @@ class Follower:
             for name, config in tenant.configs.items()
             if Right.DROP_COPY in config.rights
         }
-        """For each drop-copy session, the value of Account by account. Under the empty account stands ``ALL``."""
+        """For each drop-copy session, the value of Account by account. The empty account maps to ``ALL``."""
         self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
 
     async def run(self) -> None:
@@ -235,7 +235,10 @@ class Follower:
         return True
 
     def _foreign(self, execution: Execution) -> Order:
-        """Return an order that did not come by FIX. Its OrderID also stays the same over replacements."""
+        """Build the ``Order`` for an order that did not come by FIX.
+
+        Its OrderID also stays the same over replacements.
+        """
         records = self._records
         first = records.first_of(execution.replaces or execution.order)
         if execution.replaces:

@@ -3,9 +3,9 @@
 An identifier belongs to the firm that sent it: the session's client, or the OnBehalfOfCompID (115) behind a hub. A
 request's *key* is its ``reference`` in the store, and gives the salt of its record on the ledger.
 
-    ID                     the client's own request; also a firm's that a release before these keys stored
-    FIRM <1> ID            a firm's; with an empty FIRM the client's own, if such an old request has the first key
-    either, then <2> DAY   a ClOrdID of a session that may use it again on a later day
+    ID                     a request of the client itself, or of a firm if stored before firm keys existed
+    FIRM <1> ID            a firm's request; FIRM is empty for the client's own if an old request has its ID
+    either, then <2> DAY   a ClOrdID in a session that may reuse it on a later day
 
 Keys are never freed. A table points to the newest request of each ClOrdID with dated keys.
 """
@@ -117,7 +117,7 @@ class Identifiers:
     def lost_keys(self, request: Request) -> list[str]:
         """Return the other keys that a resent request's original may have had, if the store has lost it.
 
-        A release without firms gave it the plain key, and its day may have been the one before or after.
+        An earlier release without firm keys would have used the plain key. The key's day may also be off by one.
         """
         keys = [request.identifier]
         if day := _day_of_key(request):

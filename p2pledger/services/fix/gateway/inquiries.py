@@ -40,7 +40,7 @@ MAX_WAITING_BYTES: Final = 2**18
 """The maximum size of one session's waiting inquiries: over a thousand ordinary requests."""
 _PAUSE_S: Final = 0.01
 _UNDISCLOSED: Final = "7"
-"""The Side of a report about no order."""
+"""The Side of a report that refers to no order."""
 _BUSINESS_REASONS: Final = {
     Cause.INSTRUMENT: BusinessReason.UNKNOWN_SECURITY,
     Cause.UNAVAILABLE: BusinessReason.APPLICATION_NOT_AVAILABLE,
@@ -55,7 +55,7 @@ class Inquiries:
     def __init__(self, tenant: Tenant, market_data: MarketData, session: str) -> None:
         self._tenant, self._market_data, self._name = tenant, market_data, session
         self._waiting: deque[tuple[bytes, int]] = deque()
-        """Each message, with the number of the first request after it."""
+        """The waiting inquiries, each with the number of the first request that followed it."""
         self._bytes, self._arrived, self._answering = 0, trio.Event(), trio.CancelScope()
 
     def add(self, session: Session, message: Message) -> None:

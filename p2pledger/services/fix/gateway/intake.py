@@ -77,7 +77,7 @@ def _first_sent_ms(message: Message, now_ms: int) -> int:
 
 
 class Intake(Application):
-    """The application of one tenant's sessions."""
+    """The FIX ``Application`` that handles one tenant's sessions."""
 
     def __init__(self, tenant: Tenant) -> None:
         self._tenant, self._records = tenant, tenant.records

@@ -57,7 +57,7 @@ class Market:
     """One tenant's view of the ledger. Look-ups raise ``Refusal``, or the client's errors while no node answers."""
 
     def __init__(self, client: Client, config: TenantConfig, names: Names) -> None:
-        """Use ``open``."""
+        """Do not call this directly; use ``open``."""
         self.client, self._config, self._names = client, config, names
         self._names_s = self._round_s = trio.current_time()
         self._cleared_s = -inf
@@ -120,7 +120,7 @@ class Market:
         return self._names
 
     async def names_of_assets(self, fresh: bool) -> Names:
-        """Return names for a stream. They have no accounts, so it gives these in hexadecimal."""
+        """Return the asset names for a stream. Accounts are left out, so the stream shows them in hexadecimal."""
         return Names({}, await all_decimals(self.client) if fresh else self._names.decimals)
 
     def name_of(self, account: bytes) -> str:
@@ -142,7 +142,7 @@ class Market:
         return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
 
     async def patiently(self, ask: Callable[[], Awaitable[_T]]) -> _T:
-        """Ask again through a change of the node. Raises Refusal in place of the client's errors."""
+        """Call ``ask``, and retry it through a failover. Raises Refusal instead of the client's errors."""
         failure: Exception | None = None
         with trio.move_on_after(PATIENCE_S):
             while True:

@@ -73,7 +73,7 @@ def market_data_refusal(request: Message, refusal: Refusal) -> Message:
 
 @dataclass(slots=True, eq=False)
 class _Watch:
-    """One book of one request, as the client knows it: ``entries`` and all trades up to ``height``."""
+    """One subscribed book, as last sent to the client: its ``entries`` and all trades up to ``height``."""
 
     session: Session
     request: Message
@@ -81,11 +81,11 @@ class _Watch:
     instrument: _Entry
     types: frozenset[str]
     depth: int
-    """0 for all levels."""
+    """The number of price levels; 0 for all."""
     height: int = -1
     entries: _Entries = field(default_factory=dict)
     totals: tuple[int, str] = (0, "")
-    """The book's number of trades and its turnover, which show whether the tape has news."""
+    """The book's number of trades and its turnover. A change shows that the tape has new trades."""
     last_trade: TapeLine | None = None
     needs_snapshot: bool = True
 
@@ -133,7 +133,7 @@ def _trade(line: TapeLine) -> _Entry:
 
 
 def _update(watch: _Watch, view: Viewed[BookDepth], tape: Sequence[TapeLine]) -> list[Message]:
-    """Return the messages that bring a client to a view, and note that it has them. ``tape`` has the newest first."""
+    """Return the messages that update a client to a view, and record them as sent. ``tape`` has the newest first."""
     request, before, ticker = watch.request, watch.entries, view.statement.line.ticker
     trades = [line for line in reversed(tape) if line.height > watch.height and _TRADE in watch.types]
     is_first = watch.height < 0
@@ -222,7 +222,7 @@ class MarketData:
             self._waiting.cancel()
 
     async def publish(self, market: Market) -> None:
-        """Update the subscriptions after each block. Without any, it asks the ledger nothing."""
+        """Update the subscriptions after each block. It queries the ledger only while there are subscriptions."""
         while True:
             self._waiting = trio.CancelScope()  # A request may cancel it even before the wait.
             began_s, watches = trio.current_time(), [each for own in self._watches.values() for each in own]

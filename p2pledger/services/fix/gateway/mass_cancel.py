@@ -68,7 +68,7 @@ class MassCancel:
         await trio.lowlevel.checkpoint()
 
     async def insist(self) -> None:
-        """Have abandoned orders cancelled again, until none is open."""
+        """Retry the cancellation of abandoned orders until none is open."""
         tenant, session = self._tenant, self._session
         while True:
             pause_s = _MIN_PAUSE_S

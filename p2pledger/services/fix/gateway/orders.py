@@ -79,7 +79,7 @@ def check_change(message: Message, terms: Fields) -> None:
 
 
 def _price(message: Message) -> int:
-    """Return the limit, or the cap of a market order; 0 if it has none."""
+    """Return the limit price, or the price cap of a market order; 0 if there is none."""
     if message[Tag.OrdType] == MARKET and not (Tag.Price in message and message.decimal(Tag.Price)):
         return 0
     return units(message, Tag.Price, PRICE_DECIMALS, Cause.PRICE)

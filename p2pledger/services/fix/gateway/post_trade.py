@@ -81,7 +81,7 @@ def check_trade(report: Message) -> None:
 
 
 def _agreed(message: Message, *wanted: Tag) -> Fields:
-    """Return these fields, wherever and under whichever name they stand in the message."""
+    """Return these fields from anywhere in the message, under any of their equivalent names."""
     found = Fields()
     for given, text in walk(message):
         if (tag := _SAME_AS.get(given, given)) in wanted:

@@ -118,7 +118,7 @@ class Records:
         return _request(self._rows.named(session, int(kind), reference))
 
     def maker_of(self, record: bytes) -> Request | None:
-        """Return the request that makes a trading order or an instruction."""
+        """Return the request that creates a trading order or an instruction."""
         return _request(self._rows.maker_of(self._tenant, record))
 
     def in_state(self, session: str, state: State) -> set[int]:
@@ -126,7 +126,7 @@ class Records:
         return self._rows.queue(session).numbers[state]
 
     def waiting(self, session: str, state: State, limit: int) -> list[Request]:
-        """Return a session's oldest requests in a state; not those that wait for a held one."""
+        """Return a session's oldest requests in a state, except those that are blocked by a held request."""
         requests = map(self.request, sorted(self.in_state(session, state)))
         if state not in (State.QUEUED, State.URGENT) or not (held := self.in_state(session, State.HELD)):
             return list(islice(requests, limit))
@@ -161,7 +161,7 @@ class Records:
         return sorted(filter(before.__gt__, self._rows.open_orders(self._tenant, session)))
 
     def accounts_in_use(self) -> set[bytes]:
-        """Return the accounts for which reports are still to come."""
+        """Return the accounts that still await reports."""
         return self._rows.accounts_in_use(self._tenant)
 
     def cursor(self, account: bytes) -> str:

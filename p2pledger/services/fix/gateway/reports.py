@@ -137,7 +137,7 @@ def routed(report: Message, request: Message) -> Message:
 
 
 def execution_report(order: Order, kind: str, time_ms: int, more: Mapping[int, Value]) -> Message:
-    """Return a report of an order's present state that is no execution on the ledger. ``more`` adds fields."""
+    """Return a report of an order's current state that reflects no execution on the ledger. ``more`` adds fields."""
     identifier = "0" if kind == ORDER_STATUS else f"G{secrets.token_hex(10)}"  # The specification asks for 0.
     return with_state(unpacked(order.terms), order, kind, identifier, time_ms, more)
 

@@ -21,8 +21,9 @@ all requests, the round waits. Otherwise the request is *held*: it is reported a
 ``watch`` submits the same bytes until they are executed, refused on record or expired. Transactions expire by height,
 and these submissions make the blocks that an idle network would not.
 
-The ledger replaces no order by one without a rest. So a replacement down to what has filled, or below, is signed as a
-cancellation: at once if the fills are known, and else after the ledger's refusal (matrices C.3.b and C.3.c).
+The ledger refuses a replacement that leaves no open quantity. So a replacement down to what has filled, or below, is
+signed as a cancellation: at once if the fills are known, and else after the ledger's refusal (matrices C.3.b and
+C.3.c).
 
 Successes of orders are reported by ``following.py``, in the ledger's order.
 """
@@ -108,7 +109,8 @@ class Rounds:
         self.mass_cancel = MassCancel(tenant, market, session)
         self._urgent = tenant.records.in_state(session, State.URGENT)
         self._draft: tuple[float, Transaction] | None = None
-        """Until when rounds take their fee and their last valid height from this transaction."""
+        """The cached draft, from which rounds take their fee and last valid height, and the time at which it expires.
+        """
 
     async def run(self) -> None:
         while True:
@@ -127,7 +129,7 @@ class Rounds:
             self._tenant.notify(self._session)
 
     async def watch(self) -> None:
-        """Resubmit the held requests. While the oldest stays held, it goes alone, to spare the ledger."""
+        """Resubmit the held requests. While the oldest stays held, only that one is sent, to limit the load."""
         oldest = 0
         while True:
             if not (held := self._records.waiting(self._session, State.HELD, MAX_ROUND)):
@@ -162,7 +164,7 @@ class Rounds:
         made: list[tuple[Request, Operation]] = []
         refused: list[tuple[Request, Refusal]] = []
         last: dict[int, Request] = {}
-        """By chain, the last request of this round that makes a record."""
+        """For each chain, the last request of this round that creates a record."""
         for request in queued:
             before = last.get(request.chain)
             if (before is not None and before.type != "D") or request.type == "q":
@@ -223,7 +225,9 @@ class Rounds:
                     await trio.sleep(_CATCH_UP_S / 100)
 
     def _head(self, order: Order) -> bytes:
-        """Return the order's newest trading order, even if the stream has not brought it yet; empty if it has ended."""
+        """Return the order's newest trading order, even if the stream has not delivered it yet;
+        empty if it has ended.
+        """
         executed = [x.record for x in self._records.unanswered(order.number) if x.state == State.EXECUTED and x.record]
         return executed[-1] if executed else order.current
 

@@ -28,8 +28,10 @@ INDEX IF NOT EXISTS gateway_unanswered ON gateway_requests (chain, number) WHERE
 INDEX IF NOT EXISTS gateway_made ON gateway_requests (record) WHERE length(record)
 INDEX IF NOT EXISTS gateway_open ON gateway_orders (tenant, current) WHERE length(current)"""
 _ROWS_PER_UNANSWERED: Final = 4
-"""Rows that stay in the journal for each unanswered request: its own two, and those of a request that is answered while
-it waits. With fewer, it would be moved before its last change."""
+"""The journal rows kept per unanswered request: its own two, and two of a request that is answered meanwhile.
+
+With fewer, a request would be moved to the tables before its last change.
+"""
 _MOVED_AT_ONCE: Final = 2_048
 """The rows moved to the tables in one step. They share index pages, and take about 25 ms."""
 _MAX_JOURNAL_BYTES: Final = 64 * 2**20
@@ -51,14 +53,14 @@ class State(IntEnum):
     URGENT = -2
     """A queued cancellation of the gateway's own. It passes the other queued requests."""
     HELD = -1
-    """Its transaction was refused without a trace on the ledger, so it may still be executed."""
+    """The request's transaction was refused without a record on the ledger, so it may still be executed."""
     QUEUED = 0
     SIGNED = 1
-    """Its transaction is stored, and may have been submitted."""
+    """The request's transaction is stored, and may have been submitted."""
     EXECUTED = 2
-    """Its execution has not come from the stream yet."""
+    """The request was executed, and the stream has not delivered its execution yet."""
     REFUSED = 3
-    """Its answer waits for earlier reports about its order."""
+    """The request was refused, and its answer waits for earlier reports about its order."""
     ANSWERED = 4
 
 
@@ -106,7 +108,7 @@ class Request:
 
     @property
     def identifier(self) -> str:
-        """Its ClOrdID, TradeReportID or AllocID."""
+        """The request's ClOrdID, TradeReportID or AllocID."""
         return self.reference.rpartition("\x01")[2].partition("\x02")[0]
 
     @property
@@ -116,7 +118,7 @@ class Request:
 
 @dataclass(slots=True)
 class Order:
-    """An order as its session has been told. ``number`` is that of its NewOrderSingle.
+    """An order, as last reported to its session. ``number`` is that of its NewOrderSingle.
 
     ``terms`` are the fields of its last accepted request that reports repeat. ``current`` is its trading order on the
     ledger while that is open. ``status`` is an OrdStatus, and ``text`` says why it ended. ``parties`` are those
@@ -193,7 +195,7 @@ class _Table:
         """The rows that the running transaction has saved, perhaps in a part that was rolled back."""
 
     def bound(self, numbers: Iterable[int]) -> Iterator[Row]:
-        """Return these rows in the types that sqlite3 binds without looking for an adapter, which takes longer."""
+        """Return these rows converted to the types that sqlite3 binds directly, which is faster than an adapter."""
         columns = zip(self._adapters, zip(*map(self.rows.__getitem__, numbers), strict=True), strict=False)
         return zip(*[map(adapt, column) if adapt else column for adapt, column in columns], strict=True)
 
@@ -307,7 +309,7 @@ class Rows:
         return len(self._requests.entries) + len(self._orders.entries)
 
     def _move(self, kept: int) -> None:
-        """Move the oldest entries into the tables, until at most so many rows are left in the journal."""
+        """Move the oldest journal entries into the tables, until at most ``kept`` rows are left in the journal."""
         moved: tuple[list[int], list[int]] = [], []
         entry = 0
         while self._journal and (self._journal_rows > kept or self._journal_bytes > _MAX_JOURNAL_BYTES // 2):
@@ -330,7 +332,9 @@ class Rows:
     # Reading
 
     def _find(self, table: _Table, number: int | None, condition: str, *values: object) -> Row | None:
-        """Return the row that memory names, or else the table's, unless memory has a newer version of that."""
+        """Find a row in memory by ``number``, or else in the table by ``condition``, unless memory
+        has a newer version.
+        """
         if number is not None:
             return table.rows[number]
         # Most look-ups are for a new name. Each column would cost time even without a row.
@@ -376,7 +380,7 @@ class Rows:
         return found.union(number for number in unanswered if _TYPE(self._requests.rows[number]) == "D")
 
     def accounts_in_use(self, tenant: str) -> set[bytes]:
-        """Return the accounts for which reports are still to come."""
+        """Return the accounts that still await reports."""
         stored = "SELECT number, account FROM gateway_orders WHERE length(current) AND tenant = ?"
         found = {account for number, account in self._db.execute(stored, (tenant,)) if number not in self._orders.rows}
         orders = (Order(*row) for row in self._orders.rows.values())

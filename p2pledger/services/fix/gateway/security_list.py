@@ -42,7 +42,7 @@ def _answer(request: Message, body: dict[int, Value]) -> Message:
 
 
 def security_list_refusal(request: Message, refusal: Refusal) -> Message | None:
-    """Return None for a refusal that needs words, because a SecurityList has no Text."""
+    """Return the SecurityList that refuses a request; None if the refusal needs a Text, which that message lacks."""
     if refusal.cause not in _RESULTS:
         return None
     return _answer(request, {Tag.SecurityRequestResult: _RESULTS[refusal.cause], Tag.TotNoRelatedSym: 0})

@@ -29,7 +29,7 @@ from p2pledger.services.fix.message import Message
 from p2pledger.services.fix.tags import Tag
 
 PAGE: Final = 256
-"""Orders that are handled before other tasks get their turn."""
+"""The number of orders handled before other tasks may run."""
 _OF_A_SECURITY: Final = "1"
 _OF_A_MARKET_OR_PARTY: Final = "8"
 

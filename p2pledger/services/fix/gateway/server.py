@@ -169,7 +169,7 @@ class _Runner:
         return self.failure is not None and (is_new or isinstance(self.failure, BadConfiguration))
 
     async def finish(self) -> None:
-        """Wait until the orders that cancel on disconnect have left their books."""
+        """Wait until cancel on disconnect has removed its orders from the books."""
         for name in self.tenant.abandoned_before if self.failure is None else ():
             while self.tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
                 await trio.sleep(_MIN_PAUSE_S)

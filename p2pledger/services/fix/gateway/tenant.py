@@ -131,7 +131,10 @@ class Tenant:
             self.release(order)
 
     def refuse(self, request: Request, refusal: Refusal, *, is_at_once: bool = False) -> None:
-        """Refuse a request. Unless ``is_at_once``, a change of an order is answered after the earlier ones."""
+        """Refuse a request.
+
+        Unless ``is_at_once``, a change of an order is answered after the order's earlier changes.
+        """
         request.cause, request.text, order = refusal.cause.name, wire_text(refusal.text), None
         if request.type in ("D", "F", "G") and request.chain:
             order = self.records.order(request.chain)
