@@ -22,7 +22,7 @@ NO_CURRENCY: Final = "XXX"
 
 
 class Remark(StrEnum):
-    """The beginnings of the comments in which an export states what OCF 1.2 has no field for."""
+    """The prefixes of the comments in which an export states data that have no field in OCF 1.2."""
 
     DECIMALS = "decimals: "
     """the decimals of a class"""

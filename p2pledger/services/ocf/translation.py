@@ -3,8 +3,8 @@
 Transactions take effect by date. Within a day they keep the order of the files, except that each waits for the
 securities that it needs.
 
-An error does not end the translation. The securities that it concerns are set aside with all their successors, so
-that the other errors are found, and none that only follows from it.
+An error does not end the translation. The securities that it concerns are set aside with all their successors, so that
+independent errors are found and follow-on errors are not reported.
 """
 
 from __future__ import annotations
@@ -64,12 +64,18 @@ _RANKS: Final[Mapping[str, int]] = {
     _RETURN: 3,
     **dict.fromkeys((Remark.EXPIRY.name, Remark.STOPPED.name, Remark.RELEASED.name), 4),
 }
-"""The steps that do not keep their place within a day. Others have 0, and those that follow a leaving 2."""
+"""The sort rank of the steps that do not keep their place within a day.
+
+Others have 0, and those after a leaver event 2.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The entries of a journal. After the first ``stated``, they only expire options. ``holders``: stakeholder ids."""
+    """The planned entries of a journal.
+
+    Those after the first ``stated`` only expire options. ``holders`` are stakeholder ids.
+    """
 
     entries: tuple[PastEntry, ...]
     stated: int
@@ -84,7 +90,10 @@ def translate(
     rules_version: int = NEWEST_RULES,
     ignored_fields: Collection[str] = (),
 ) -> Plan:
-    """Errors, flaws and omissions are noted in the package. The plan holds only if ``raise_errors`` finds none."""
+    """Translate a package into a plan, noting errors, flaws and omissions in the package.
+
+    The plan is valid only if ``raise_errors`` finds no error.
+    """
     package.ignored = ignored_fields
     plan = _Translation(package, identities, today, rules_version).run()
     check_fields(package)
@@ -104,7 +113,7 @@ class _Translation:
         self._named = Counter[str]()
         """How often each security is named as a successor that takes effect with its transaction."""
         self._replaced_on: dict[str, int] = {}
-        """By the successor of a grant: the day of its transaction. A balance often keeps the original grant date."""
+        """For each successor of a grant, the day of its transaction. A balance often keeps the original grant date."""
         self._set_aside: set[str] = set()
         self._leavers: set[str] = set()
 
@@ -340,7 +349,7 @@ class _Translation:
         )
 
     def _apply(self, group: Sequence[Item]) -> list[str]:
-        """Return the securities that have become live."""
+        """Apply a group of transactions, and return the securities that have become live."""
         item = group[0]
         if item.type in OCCASIONS:
             self._records.release(group)

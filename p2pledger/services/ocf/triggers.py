@@ -17,7 +17,7 @@ from p2pledger.services.ocf.package import Item
 from p2pledger.services.ocf.terms import clipped, price_of
 
 UNSTATED: Final = "unstated"
-"""The trigger with which an export states the terms of a record that has no details."""
+"""The placeholder trigger that an export writes for a record without details."""
 _CLASS: Final = "converts_to_stock_class_id"
 _MONEYS: Final = {
     "conversion_valuation_cap": "valuation cap",

@@ -1,7 +1,7 @@
 """Finds the reasons why one ledger would not accept the proof of another's vote.
 
 A ledger shows a link as *live* from its own rows alone, as of its last block. If it then refuses the other ledger's
-proof, a trade settles on one ledger only. Most causes show only to somebody who is connected to both.
+proof, a trade settles on one ledger only. Most causes are visible only to a client of both ledgers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.relay.views import hash_of, links_of
 
 _VALID_S: Final = 1.0
-"""For how long a sound link is not read again, so that a stream of earmarks shares the queries."""
+"""How long a valid link is cached, so that a stream of earmarks shares the queries."""
 
 
 class LinkChecks:

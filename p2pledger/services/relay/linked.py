@@ -233,7 +233,7 @@ class LinkedLedgers:
 
     @_read_only
     async def status(self, trade: CrossTerms | str) -> TradeStatus:
-        """Return where a trade stands, given its terms or its identifier. For an open trade a prefix will do."""
+        """Return a trade's status, given its terms or its identifier. For an open trade a prefix is enough."""
         return await self._status(trade)
 
     async def _status(self, trade: CrossTerms | str) -> TradeStatus:
@@ -434,10 +434,10 @@ def ledger_directories(directories: Sequence[str | Path]) -> dict[str, Path]:
 async def connect_linked(
     *directories: str | Path, member: str = "", on_unreachable: Callable[[str], object] | None = None
 ) -> AsyncIterator[LinkedLedgers]:
-    """Connect to several ledgers, each by the directory of a cluster or an institution, after which it is called.
+    """Connect to several ledgers, each given by the directory of a cluster or an institution, and named after it.
 
-    A directory of such directories stands for all of them. ``member`` is as in ``p2pledger.connect``.
-    With ``on_unreachable``, a ledger that does not answer is named to it and left out, unless none answers.
+    A directory of such directories stands for all of them. ``member`` is as in ``p2pledger.connect``. With
+    ``on_unreachable``, a ledger that does not answer is reported to that callback and left out, unless none answers.
     """
     async with AsyncExitStack() as stack:
         paths = ledger_directories(directories)

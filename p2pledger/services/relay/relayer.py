@@ -179,7 +179,7 @@ class _Sender:
 
 
 class _Direction:
-    """Relays from one ledger to another. Its attributes only save queries and fees."""
+    """Relays from one ledger to another. Its attributes are only caches, which save queries and fees."""
 
     def __init__(self, source: _Sender, target: _Sender, done: Counter[str]) -> None:
         self._source, self._target, self._done = source, target, done
@@ -225,7 +225,7 @@ class _Direction:
             pause_s = min(max(2 * pause_s, _MIN_PAUSE_S), max_pause_s)
 
     async def _round(self) -> dict[Client, int]:
-        """Return the heights above which there may be new work."""
+        """Run one round. Return the heights above which there may be new work."""
         source, target = self._source.client, self._target.client
         if trio.current_time() >= self._link_due_s:
             await self._maintain_link()

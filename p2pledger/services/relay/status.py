@@ -1,4 +1,4 @@
-"""Where a trade stands on all its ledgers, and what it waits for."""
+"""A trade's status on all its ledgers, and what it waits for."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The terms of a trade across ledgers: legs as people write them, the file that the parties exchange, and its words.
+"""The terms of a trade across ledgers: legs as people write them, the file that the parties exchange, and a readable
+text.
 
-The file holds only the encoded terms. The words are derived from them, with the names of the reader's own ledgers.
+The file holds only the encoded terms. The text is derived from them, with the names of the reader's own ledgers.
 """
 
 from __future__ import annotations

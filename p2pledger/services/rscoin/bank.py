@@ -1,8 +1,8 @@
-"""The central bank: it opens the first period, and closes each one.
+"""The central bank, which opens the first period and closes each one.
 
-The bank runs no server. Its folder has the notes at the start of the current period, under the period's id. It writes
-the next period's notes before it sends their roots to the ledger, so whichever period the ledger has, the folder has
-its notes. Every other step can be repeated: a bank that was killed runs ``close`` or ``resume`` again.
+The bank runs no server. Its folder stores the opening notes of the current period, under the period's id. It writes the
+next period's notes before it sends their roots to the ledger. So the folder always has the notes of the ledger's
+current period. Every other step is idempotent: after a crash, run ``close`` or ``resume`` again.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ from p2pledger.services.rscoin.wallet import receipt_of
 
 @dataclass(frozen=True, slots=True)
 class Closing:
-    """A closed period, and the ``notes`` and ``total`` with which the next one begins. Keys and ids are hexadecimal.
+    """The result of closing a period. ``notes`` and ``total`` are those of the next one. Keys and ids are hexadecimal.
 
-    ``expelled`` has the offence of each cheat. ``silent`` sent no complete log, and ``unreached`` lack the new period.
+    ``expelled`` has the offence of each cheating mintette. The ``silent`` mintettes sent no complete log, and the
+    ``unreached`` ones lack the new period.
     """
 
     period: int
@@ -85,7 +86,7 @@ class Bank:
             return await self._open(ended.period + 1, addresses, [], ended.entries, 0)
 
     async def end(self) -> RscoinScheme:
-        """End the scheme if its reserve is empty or its notice has run out. Otherwise give notice (``ends_ms``)."""
+        """End the scheme if its reserve is empty or its notice period is over. Otherwise give notice (``ends_ms``)."""
         party = self._party
         with locked(self._folder, "the bank"):
             (await party.send(EndRscoin(party.account, party.asset))).check()
@@ -108,7 +109,7 @@ class Bank:
     ) -> Closing:
         """Seal and audit the period, report its cheats to the ledger, and open the next.
 
-        The next period has ``mintettes``, by default the same, with ``spares`` in the places of expelled ones.
+        The next period uses ``mintettes``, by default the current ones, and ``spares`` replace any that are expelled.
         ``receipts`` are checked against the logs. ``cover`` is the most that the bank pays to honour double spends.
         Raises RscoinFailed ``logs_missing`` if a payment with a receipt could be lost, unless ``force``; and
         ``spares_needed``. The period then stays sealed until it is closed.
@@ -167,7 +168,7 @@ class Bank:
         return await party.scheme()
 
     async def _with_entries(self, audited: Iterable[bytes], scheme: RscoinScheme) -> list[bytes]:
-        """Return the notes after the ledger's issues and redemptions."""
+        """Return the audited notes, updated with the ledger's issues and redemptions."""
         notes, number = {note[:NOTE_ID_BYTES]: note for note in audited}, scheme.included
         while number < scheme.entries:
             page = (await self._party.client.view(RscoinEntries, "rscoin_entries", scheme.asset, number)).statement

@@ -63,7 +63,7 @@ def address_of(text: str) -> MintetteAddress:
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """The commits for some payments. ``refused`` has, by id, those without a receipt, and the usual reason."""
+    """The commits for some payments. ``refused`` maps the id of each payment without a receipt to the usual reason."""
 
     period: Period
     commits: list[Batch]
@@ -86,7 +86,7 @@ class _Link:
 
 
 class Committee:
-    """The mintettes of one period, as one key sees them. Use ``committee_of``."""
+    """One key's sessions with the mintettes of a period. Create it with ``committee_of``."""
 
     def __init__(self, period: Period, keypair: Keypair, nursery: trio.Nursery, timeout_s: float) -> None:
         self.period, self._nursery, self._timeout_s = period, nursery, timeout_s

@@ -6,7 +6,7 @@
 
 A segment is a node's record log (``storage/record_log.py``) that never wraps: a new one begins when it is full, and at
 each start. Folders get their names only when they are complete. An entry that was being written at a crash is dropped,
-since its signature never left. Any other gap stops the mintette, which could otherwise contradict itself.
+since its signature was never sent. Any other gap stops the mintette, which could otherwise contradict itself.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def _numbered(folder: Path, prefix: str = "") -> list[Path]:
 
 
 class Journal:
-    """The files in a folder that the caller has ``locked``. Methods raise OSError as the disk gives it."""
+    """The files in a folder that the caller has ``locked``. Methods pass on the disk's OSError."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -100,7 +100,7 @@ class Journal:
             shutil.rmtree(path)
 
     def append(self, entry: bytes) -> None:
-        """Return when the entry survives a power cut."""
+        """Append an entry, and return once it is durable."""
         writer = self._writer
         if writer is None or writer.end.offset + len(entry) + 2 * PAGE_BYTES > writer.size_bytes:
             self.close()

@@ -52,7 +52,7 @@ class LocalMintettes:
 
 @contextmanager
 def local_mintettes(folder: Path, scheme: bytes, bank_key: bytes) -> Iterator[LocalMintettes]:
-    """Yield a place to start mintettes, and end them all afterwards."""
+    """Yield a ``LocalMintettes``, and stop all its processes afterwards."""
     mintettes = LocalMintettes(folder, scheme, bank_key)
     try:
         yield mintettes

@@ -4,7 +4,7 @@ It votes for at most one spend of each note of its shard, and commits a payment 
 every input. Each request adds at most one entry to its hash-chained log. A repeated request gets the earlier
 signatures, and adds nothing. The log alone restores the mintette.
 
-Only votes are rationed. Every commit needs the votes of honest mintettes, so they bound all logs, and no payer can stop
+Only votes have a quota. Every commit needs the votes of honest mintettes, so they bound all logs, and no payer can stop
 the commits of others.
 
 The caller must make ``Answer.entry`` durable before it sends the reply or handles another request. A mintette that
@@ -218,7 +218,7 @@ class Mintette:
 
     @cached_property
     def _reserved(self) -> set[bytes]:
-        """The opening notes that can be spent however busy the period is. Each is one of at most RESERVED_NOTES."""
+        """The opening notes that can be spent however busy the period is. There are at most RESERVED_NOTES."""
         total = max(1, total_of(self._opening))
         return {note for note in self._opening if total_of([note]) * RESERVED_NOTES >= total}
 

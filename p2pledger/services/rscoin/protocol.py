@@ -47,12 +47,15 @@ MAX_REPLY_WEIGHT: Final = 320
 VOTE_BYTES: Final = len(VOTE) + NOTE_ID_BYTES + 32
 """The length of a vote, which is the longest statement of an honest mintette."""
 OPEN_LOAD: Final = 140_000
-"""The load of its votes (``Batch.load``) up to which a mintette votes on any note."""
+"""The vote load (``Batch.load``) up to which a mintette votes on any note."""
 RESERVED_NOTES: Final = 16_384
 """Beyond ``OPEN_LOAD``, a mintette votes only on opening notes worth at least its shard's money divided by this."""
 MAX_LOAD: Final = OPEN_LOAD + MAX_STATEMENTS + 2 * RESERVED_NOTES
 MAX_LOG_BYTES: Final = 256 * 2**20
-"""The most that ``MAX_LOAD`` in one shard adds to a log. All shards' payments may be committed in the same shard."""
+"""The most bytes that ``MAX_LOAD`` in one shard adds to a log.
+
+All shards' payments may be committed in the same shard.
+"""
 CHUNK_BYTES: Final = 2**19
 NOTES_PER_PAGE: Final = 256
 
@@ -66,7 +69,7 @@ _T = TypeVar("_T")
 
 
 class RscoinFailed(P2PLedgerError):
-    """The mintettes or the ledger did not do what was asked. The code says why."""
+    """A request to the mintettes or the ledger failed. The code says why."""
 
     code = "rscoin_failed"
 
@@ -183,7 +186,7 @@ class Payment(NamedTuple):
 
     @classmethod
     def split(cls, period: bytes, data: bytes) -> Payment:
-        """Return the parts of any bytes. ``is_well_formed`` says whether they make a payment."""
+        """Split any bytes into the parts of a payment. Check the result with ``is_well_formed``."""
         identifier, end = payment_id(period, data), 65 + NOTE_BYTES * sum(data[64:65])
         starts = range(end, len(data), _OUTPUT_BYTES)[: MAX_OUTPUTS + 1]
         outputs = [identifier + bytes([index]) + data[at : at + _OUTPUT_BYTES] for index, at in enumerate(starts)]
@@ -225,12 +228,12 @@ class Batch:
 
     @property
     def weight(self) -> int:
-        """Its size, in statements."""
+        """The batch's size, in statements."""
         return len(self.statements) + 4
 
     @property
     def load(self) -> int:
-        """The work that a batch of votes can cause in logs: a payment for each vote, and as much for its head."""
+        """The log work that a batch of votes can cause: one payment for each vote, and as much for the batch's head."""
         return len(self.statements) + 1
 
     def testimony(self, statement: bytes) -> Testimony:

@@ -1,8 +1,8 @@
 """A wallet's notes and payments, as a value. No I/O.
 
 A payment is stored before any mintette sees it, and its inputs leave the purse then. It stays *pending* until it has a
-receipt or its period ends. The notes at the start of the next period tell its outcome: it has *lapsed* if its change
-is missing, or if its inputs are left. They replace everything that the purse knew, so a lost purse costs no note.
+receipt or its period ends. The next period's opening notes then show its outcome: it has *lapsed* if its change is
+missing, or if its inputs remain. Those notes replace the purse's contents, so losing a purse loses no note.
 """
 
 from __future__ import annotations
@@ -100,9 +100,9 @@ class Purse:
         return tuple([each for each in self.receipts if payment_id(each.period, each.payment) in makers])
 
     def paying(self, period: Period, keypair: Keypair, output: Output, once: str) -> tuple[Purse, Sent, bool]:
-        """Sign a payment from the largest notes, and return whether it makes the output.
+        """Sign a payment from the largest notes, and return whether it creates the output.
 
-        If that takes too many inputs, the payment only merges notes. Raises InvalidInput ``insufficient_notes``.
+        If the output needs too many inputs, the payment only merges notes. Raises InvalidInput ``insufficient_notes``.
         """
         if total_of(self.notes) < output.amount:
             raise InvalidInput("the wallet has too few notes", hint=_WHERE_NOTES_ARE, code="insufficient_notes")

@@ -1,7 +1,7 @@
-"""A mintette on a socket. It speaks the nodes' transport, in which the scheme's identifier stands for the genesis.
+"""A mintette on a socket. It uses the nodes' transport, with the scheme's identifier in place of the genesis.
 
 Anybody may connect. Only the bank's key opens and seals periods, and a caller learns only its own key's notes. Requests
-are handled one at a time, and a reply leaves only after its log entry is durable.
+are handled one at a time, and a reply is sent only after its log entry is durable.
 """
 
 from __future__ import annotations

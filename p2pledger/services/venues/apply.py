@@ -1,4 +1,4 @@
-"""Sends the steps of a plan for which the keys are here, and names the parties for whom the others wait.
+"""Sends the steps of a plan that local keys can sign, and names the parties that must sign the others.
 
 Each step is one transaction. Only a registration has two signers: the sponsor posts it as a draft, and the run that has
 the venue's key completes it.
@@ -79,7 +79,7 @@ async def apply_venues(
 
 
 async def _forbidden(steps: Sequence[Step], market: Market) -> list[Problem]:
-    """Return the steps of the parties here that the rulebook or a permission forbids."""
+    """Return the local parties' steps that the rulebook or a permission forbids."""
     problems, causes = [], dict[tuple[bytes, int, bytes], str]()
     for step in steps:
         if step.line.status is not Status.READY or (by := step.signers[0]) in market.absent or not market.keys_of(by):

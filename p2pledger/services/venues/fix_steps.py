@@ -41,7 +41,7 @@ _MAX_CLOCK_DIFFERENCE_S: Final = 30
 _ORDER_LIFE_MS: Final = 300_000
 _NO_SYMBOL: Final = "NO BOOK"
 _UNKNOWN_SYMBOL: Final = "1"
-"""An OrdRejReason."""
+"""The OrdRejReason for an unknown symbol."""
 _LOG: Final = "The gateway's log gives the reason"
 _FindBook: TypeAlias = Callable[[str], Awaitable[tuple[BookLine, int]]]
 

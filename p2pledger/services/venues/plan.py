@@ -125,7 +125,10 @@ class Plan:
         *signers: bytes,
         needs: Iterable[_Made] = (),
     ) -> int:
-        """Add a step and return its position. Without a ``change`` it is present. ``needs``: keys of ``_makes``."""
+        """Add a step and return its position.
+
+        Without a ``change``, it is already on the ledger. ``needs`` are keys of ``_makes``.
+        """
         earlier = (self._makes.get(each) for each in (*signers, *needs))
         line = StepLine(venue, kind, subject, Status.READY if change else Status.PRESENT, change)
         if change == _UNKNOWN and not all(map(self._market.keys_of, signers)):

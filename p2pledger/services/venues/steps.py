@@ -1,4 +1,4 @@
-"""The steps by which a ledger comes to agree with a venue file, and the report of a run."""
+"""The steps that bring a ledger into line with a venue file, and the report of a run."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from p2pledger.services.venues.file import Problem
 
 
 class Kind(StrEnum):
-    """The subject of a step, in the sequence of sending."""
+    """The subject of a step. Steps are sent in this order."""
 
     ACCOUNT = "account"
     PARTY = "party"
@@ -23,18 +23,18 @@ class Kind(StrEnum):
 
 
 class Status(StrEnum):
-    """Where a step stands."""
+    """The status of a step."""
 
     PRESENT = "present"
     READY = "ready"
-    """It would be sent from here. Only a dry run ends with such steps."""
+    """The step would be sent with local keys. Only a dry run ends with such steps."""
     DONE = "done"
     WAITING = "waiting"
-    """It waits for another party to run the file."""
+    """The step waits for another party to apply the file."""
     EXTRA = "extra"
-    """It is only on the ledger, and stays there unless the run prunes."""
+    """The entry is only on the ledger, and stays there unless the run prunes."""
     HIDDEN = "hidden"
-    """A closed network does not show it to this reader, who cannot sign it either."""
+    """A closed network hides the entry from this reader, who cannot sign it either."""
     FAILED = "failed"
 
 
@@ -66,7 +66,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a run found and did. With ``problems``, nothing was sent and there are no steps."""
+    """The report of a run. If there are ``problems``, nothing was sent and there are no steps."""
 
     is_dry_run: bool
     problems: tuple[Problem, ...]

@@ -55,9 +55,9 @@ def book_of(venue: bytes, symbol: str, fields: Mapping[str, Any], names: Names) 
 
 
 def book_change(books: Books, wanted: SetBook, line: BookLine | None, names: Names) -> tuple[SetBook, str]:
-    """Return the operation to send, and what differs. Raises Refused as the ledger would.
+    """Return the operation to send, and the differences. Raises Refused as the ledger would.
 
-    Each close moves the reference price, so that of the file only serves a book that has none.
+    Each close moves the reference price, so the file's reference price applies only to a book that has none.
     """
     present, change, has_orders = None, "list", False
     if line is not None:

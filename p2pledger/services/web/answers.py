@@ -103,7 +103,7 @@ class Answers:
         return Response(written, 200, headers, "application/json")
 
     async def _admit(self, reader: _Reader, token: Token | None) -> None:
-        """Raise InvalidInput ``no_member`` unless the key is admitted. Only a key that is new waits for the index."""
+        """Raise InvalidInput ``no_member`` unless the key is admitted. Only a new key waits for the index."""
         if token in self._checks:  # Concurrent requests share a check that succeeds.
             await self._checks[token].wait()
         if (now_s := trio.current_time()) < self._admitted_until_s.get(token, now_s):
@@ -144,7 +144,9 @@ class _Reader:
         self._min_height = max(self._min_height, height)
 
     async def look(self, do: Callable[[Look], Any]) -> Any:
-        """Like ``look_now``, but with a state that has the blocks that the request must see, or else a stale mark."""
+        """Like ``look_now``, but first wait for the blocks that the request must see, or else mark
+        the response stale.
+        """
         answers, request = self._answers, self._request
         if self._is_first:
             self._is_first = False

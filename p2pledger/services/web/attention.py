@@ -60,7 +60,9 @@ _HINDRANCES: Final = re.compile(
     "|".join(reason for reason in IsoReason if reason not in IN_TIME).encode()
     + rb"|(?:FUTU|CYCL)(?!\xa0([\x00-\x7f])\1)"
 )
-"""Finds a hindering reason, or a waiting one without an empty rule and equal ``participants`` and ``affirmed``."""
+"""Matches a row with a blocking reason, or with a waiting reason unless its rule is empty and ``participants`` equals
+``affirmed``.
+"""
 _RECENT_MS: Final = 30 * DAY_MS
 """How long a default is listed after its close-out. Its losses are listed until they are paid."""
 

@@ -219,7 +219,7 @@ class _Connection:
             self._server.connections.discard(self)
 
     async def _serve_request(self) -> bool:
-        """Return whether another request may follow."""
+        """Serve one request, and return whether another may follow."""
         try:
             scope = await self._read_head()
         except P2PLedgerError as error:

@@ -37,7 +37,7 @@ __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
 _FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures")
-"""The terms that a draft file has, and that a JSON body cannot set."""
+"""The terms that only a draft file can set, not a JSON body."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
 
@@ -95,7 +95,7 @@ def _one(errand: Errand, look: Look, identifier: bytes) -> Waiting:
 
 
 def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
-    """The first account that has to sign and has one of these keys."""
+    """Return the first required signer that has one of these keys."""
     shown = set(keys) - {NO_KEY}
     return next((one for one, policy in found.asked.items() if any(key in shown for key, _ in policy.keys)), None)
 
@@ -145,7 +145,10 @@ async def propose(errand: Errand) -> DraftAnswer:
 
 
 def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
-    """Return the draft with its signers. Unless it has a fee payer, the first that the reader may know pays."""
+    """Return the draft with the signers that the ledger requires.
+
+    If it has no fee payer, the first signer that the reader may know pays.
+    """
     body, asked = given.check(look.past.genesis.network_id, look.height).transaction, {}
     signers: Signers = look.view("signers", tuple([encode(one.values()) for one in body.operations]))
     if not has_payer:
@@ -161,7 +164,7 @@ def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
 
 
 def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -> None:
-    """Refuse a name that sets one of the ``terms`` where it would be ignored. Other names only describe."""
+    """Refuse a name that sets one of the ``terms`` where it would be ignored. Other names are merely descriptive."""
     for name in given:
         if folded(name) in map(folded, terms):
             raise InvalidInput(f"there is no field {name[:80]!a} here", hint=hint, code="unknown_field")
@@ -232,7 +235,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
 
 
 def _is_edited(body: bytes, shown: dict[str, Any]) -> bool:
-    """Whether a body states other operations or terms than a response shows for its draft."""
+    """Whether a request body has different operations or terms than the response for its draft."""
     try:
         given = parse_json(body)
     except ValueError:

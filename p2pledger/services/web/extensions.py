@@ -8,7 +8,7 @@ from typing import Final
 from p2pledger.market.catalogue import FEATURES
 
 EXPLORERS: Final = tuple(feature.explorer for feature in reversed(FEATURES) if feature.explorer)
-"""In the order of their blocks on an instrument's page."""
+"""The features' explorer declarations, in the order of their sections on an instrument's page."""
 
 
 def declared_script() -> str:

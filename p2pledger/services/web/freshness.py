@@ -19,7 +19,7 @@ MIN_HEIGHT_HEADER: Final = "P2PLedger-Min-Height"
 REACH_WITHIN_S: Final = 5.0
 """How long a request waits for the index to get a block."""
 _VALID_S: Final = 1.0
-"""Time for which one verdict serves all requests."""
+"""How long one freshness check is cached for all requests."""
 _MAX_LAG_S: Final = 4.0
 """The index must have every block that its node had this long ago."""
 _INDEX_WITHIN_S: Final = 2.0
@@ -39,7 +39,7 @@ class Watch:
         self._height = -1
         """The index's height, as last seen by a waiting request."""
         self._next_block: trio.Event | None = None
-        """Present while one request waits for the index's next block on behalf of all."""
+        """An event that exists while one request waits for the index's next block on behalf of all."""
 
     async def mark(self) -> Staleness | None:
         """Return why the newest state of the index may be out of date; None if it is current."""

@@ -51,7 +51,7 @@ def listening_on(host: str, port: int) -> socket.socket:
 
 
 def address_in(directory: Path) -> str:
-    """The address of the explorer of the cluster that runs in this directory; empty where it has none."""
+    """Return the explorer address of the cluster that runs in this directory; empty if it has none."""
     try:
         return (directory / _ADDRESS_FILE).read_text(encoding="ascii").strip()
     except (OSError, ValueError):
@@ -60,7 +60,7 @@ def address_in(directory: Path) -> str:
 
 @asynccontextmanager
 async def explorer_beside(directory: Path, *, port: int = 0, is_wanted: bool = True) -> AsyncIterator[str]:
-    """The address of the explorer of a cluster, on loopback; empty where it is not wanted or no node has an index."""
+    """Yield the loopback address of a cluster's explorer; empty if it is not wanted or no node has an index."""
     (directory / _ADDRESS_FILE).unlink(missing_ok=True)
     folder = None
     with suppress(InvalidInput):

@@ -60,7 +60,7 @@ _Write: TypeAlias = Callable[[str], Awaitable[None]]
 
 
 class _Stream(Response):
-    """Sends what ``tell`` writes, until that returns or the reader leaves."""
+    """A streaming response. It sends what ``tell`` writes, until that returns or the reader disconnects."""
 
     def __init__(self, tell: Callable[[_Write], Awaitable[None]], place: AbstractContextManager[None]) -> None:
         self._place = place
@@ -167,7 +167,10 @@ class Live:
 
     @contextmanager
     def _place(self, client: str) -> Iterator[None]:
-        """Hold one of the streams, until the block ends or another client's share needs it. Problematic ``busy``."""
+        """Hold a stream slot, until the ``with`` block ends or another client's share needs it.
+
+        Raises Problematic ``busy``.
+        """
         if sum(map(len, self._streams.values())) >= MOST_STREAMS:
             most = max(self._streams.values(), key=len)
             if len(most) < len(self._streams.get(client, ())) + 2:

@@ -25,7 +25,10 @@ class Relay(Client):
         return self._session.ending is None
 
     def _end(self) -> None:
-        """Forget the session's outcomes: the node may return from a snapshot that lacks them. It reports a repeat."""
+        """Forget the session's outcomes, since the node may restart from a snapshot that lacks them.
+
+        The node reports a repeated transaction itself.
+        """
         super()._end()
         self._take(set(), {})
         self._outcomes.clear()
@@ -43,7 +46,10 @@ class Relay(Client):
 
 class Drafter(Ledger):
     def _note(self, note: str) -> None:
-        """Refuse seconds or a date given for milliseconds. No sender would see the library's logged warning."""
+        """Refuse a time given in seconds or as a date instead of milliseconds.
+
+        The sender would not see the library's logged warning.
+        """
         if re.search(r"\d{8} was taken as .*, counted in milliseconds", note):
             hint = "Write a time as 2026-03-02T10:00:00Z"
             raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")

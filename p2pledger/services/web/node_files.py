@@ -49,7 +49,9 @@ class Shelf:
 
     @contextmanager
     def past(self) -> Iterator[Past]:
-        """Reopen the files after a failure, or if a snapshot has replaced the block log."""
+        """Provide this thread's view of the node's files, reopening them after a failure or if a snapshot has replaced
+        the block log.
+        """
         if self._restoring.exists():  # SQLite must not pair an old log with a new file.
             raise StorageFailed("a snapshot is being restored", code="no_index")
         file = 0

@@ -64,7 +64,7 @@ class Desk:
         self._asking_health = trio.Lock()
         self._health, self._health_s = (False, NO_ANSWER), float("-inf")
         self.unheard: tuple[str, ...] = ()
-        """The validators that the node did not hear at the last ``health``."""
+        """The validators that the node could not hear at the last call of ``health``."""
         self._tried = trio.Event()
         self.long_work = trio.CapacityLimiter(2)
         """Limits the concurrent requests that need many queries to the node."""

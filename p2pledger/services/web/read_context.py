@@ -172,7 +172,10 @@ class Look:
             raise
 
     def require(self, what: str, account: bytes, asset: bytes = b"") -> None:
-        """Raise InvalidInput ``not_entitled`` unless the account is readable. ``what`` is such as ``the events of``."""
+        """Raise InvalidInput ``not_entitled`` unless the account is readable.
+
+        ``what`` is a phrase such as ``the events of``.
+        """
         with refusals():
             self.scope.require(what, [account], asset or None)
 

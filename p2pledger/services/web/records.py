@@ -37,7 +37,7 @@ _HEX: Final[Schema] = {"type": "string"}
 
 
 class Telling(Protocol):
-    """The names and decimals that a record does not contain."""
+    """A source of the names and decimals that a record does not contain."""
 
     def called(self, account: bytes) -> str:
         """Return the name of the party, market or asset with this identifier; empty if there is none."""
@@ -73,7 +73,7 @@ class _Shape:
 
 
 def json_of(record: Any, telling: Telling) -> dict[str, Any]:
-    """A record as an object."""
+    """Return a record as a JSON object."""
     written: dict[str, Any] = _record(type(record), False).write(record, telling, 0)
     return written
 
@@ -129,7 +129,7 @@ def _parts(kind: type[Any], scoped: bool) -> list[tuple[Any, bool]]:
 
 @once
 def _record(kind: type[Any], scoped: bool) -> _Shape:
-    """The object of a dataclass."""
+    """Return the JSON shape of a dataclass."""
     properties: Schema = {}
     named: Schema = {}
     writers: list[tuple[str, str, bool, _Write]] = []

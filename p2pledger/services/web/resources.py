@@ -75,7 +75,7 @@ class Resource:
     takes: tuple[str, ...] = ()
     """The accepted media types of the request body."""
     is_errand: bool = False
-    """Whether it does more than read (``services.py``)."""
+    """Whether the handler does more than read (``services.py``)."""
 
     @property
     def schema(self) -> str:
@@ -151,7 +151,7 @@ def parameters_of(request: Request) -> dict[str, str]:
 
 
 def page_of(lines: tuple[_T, ...], after: int, limit: int) -> tuple[tuple[_T, ...], int]:
-    """A page of a list, and the ``Offset`` of the next one; 0 where there is none."""
+    """Return a page of a list, and the ``Offset`` of the next page; 0 if there is none."""
     return lines[after : after + limit], after + limit if after + limit < len(lines) else 0
 
 

@@ -187,9 +187,9 @@ def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
 
 
 def instruction_named(look: Look, text: str) -> bytes:
-    """The identifier of the instruction with this identifier or reference; of a matched pair, one side.
+    """Return the identifier of the instruction with this identifier or reference; for a matched pair, that of one side.
 
-    InvalidInput ``unknown_instruction`` with the nearest references, ``ambiguous`` or ``identifier_used``.
+    Raises InvalidInput ``unknown_instruction`` with the nearest references, ``ambiguous`` or ``identifier_used``.
     """
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
