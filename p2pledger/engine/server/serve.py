@@ -452,7 +452,7 @@ async def _opened_node(
         opened.push_async_callback(stop_signers, [keypair])
         has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
         store = await opened.enter_async_context(_opened_store(config, genesis, keypair, journal, has_peers))
-        signer = None
+        signer, unwatched = None, keypair  # Until the node runs, nothing would end an absence of a watched signer.
         if keypair.is_external:
             from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.
 
@@ -465,7 +465,7 @@ async def _opened_node(
         if config.from_snapshot and not store.final_height:
             from p2pledger.engine.server.state_sync import StateSync  # Other starts do not need it.
 
-            await StateSync(config, genesis, keypair, store, snapshots, journal).run()
+            await StateSync(config, genesis, unwatched, store, snapshots, journal).run()
         if config.keep_blocks:
             if not store.anchor_height:  # Later starts do not wait for it.
                 await in_background(pruner.prune, store, journal)
@@ -507,7 +507,7 @@ async def _opened_node(
                 if error.code not in _REPAIRABLE or is_structural(error) or is_in_votes(error):
                     raise
                 cause = NodeStopped(error.what, where=error.where, why=error.why, hint=error.hint, code=error.code)
-            port = await repair_at_start(config, genesis, keypair, store, journal, cause, has_peers=has_peers)
+            port = await repair_at_start(config, genesis, unwatched, store, journal, cause, has_peers=has_peers)
             config = replace(config, listen_port=port)
         if store.is_below_pruned_votes():
             sentence = (

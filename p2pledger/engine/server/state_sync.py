@@ -38,7 +38,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ReceiptsRecord, Record, TurnRecord
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
+from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["StateSync"]
@@ -118,6 +118,8 @@ class StateSync:
                 # Blocks would be refused as well. The vote that admits this node may take days.
                 self._tell_at_times("state_sync_waiting", ("sentence", f"this node is not admitted yet: {causes}"))
                 until_s = trio.current_time() + _PATIENCE_S
+            elif any(source.code == SignerFailed.code for source in sources):
+                until_s = trio.current_time() + _PATIENCE_S
             elif trio.current_time() > until_s or not any(source.code in _PASSING for source in sources):
                 return self._fall_back(causes)
             await trio.sleep(_PAUSE_S)
@@ -187,8 +189,9 @@ class StateSync:
             source.code, source.cause = "", f"it has no snapshot below its height {answer.final_height}"
 
     def _failed(self, source: _Source, error: P2PLedgerError) -> None:
-        is_news, has_lied = source.code != error.code, isinstance(error, PeerFault)
-        source.code, source.cause = error.code, str(error)[:300]
+        code = SignerFailed.code if isinstance(error, SignerFailed) else error.code  # The own signer is waited for.
+        is_news, has_lied = source.code != code, isinstance(error, PeerFault)
+        source.code, source.cause = code, str(error)[:300]
         if error.code == "unknown_query":
             source.first_height, source.cause = 1, "its program is too old to offer snapshots"
         source.is_given_up = has_lied or (isinstance(error, TimedOut) and bool(source.snapshots))

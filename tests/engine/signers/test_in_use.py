@@ -8,10 +8,15 @@ import pytest
 
 from p2pledger import SignerFailed, sync
 from p2pledger.client.access.consortium import Consortium
+from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original
+from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.engine.signers.passphrases import VARIABLE
 from tests.cluster.institutions.market import market_in, ok, p2pledger
+from tests.engine.server.grown import NEWCOMER, address_of, caught_up, events, grown, started
+from tests.engine.server.small_node import node_key
+from tests.engine.server.test_state_sync import newcomer
 
 EXAMPLE = ("--", sys.executable, "-m", "p2pledger.engine.signers.example")
 
@@ -100,3 +105,31 @@ def test_a_token_needs_the_extra_and_both_options(tmp_path: Path, monkeypatch: p
     assert code_of(*token) == "missing_extra"
     assert {code_of(*token[:2]), code_of(*token, "--encrypt"), code_of("--label", "a")} == {"usage"}
     assert not list(tmp_path.iterdir())
+
+
+UNSTEADY_SIGNER = """
+import json, sys
+from pathlib import Path
+from nacl.signing import SigningKey
+from p2pledger.engine.signers.example import answer
+
+crashed, key = Path(sys.argv[1]), SigningKey(bytes.fromhex(sys.argv[2]))
+for request in map(json.loads, sys.stdin):
+    message = bytes.fromhex(request.get("message", ""))
+    if message.startswith(b"p2pl.he1") and any(message[8:]) and not crashed.exists():
+        sys.exit(crashed.touch())
+    print(json.dumps({"refused": "no"} if message.startswith(b"p2pl.dl1") else answer(request, key, [])), flush=True)
+"""
+"""It allows no session key, and crashes in its first handshake."""
+
+
+@pytest.mark.slow
+async def test_a_signer_that_fails_before_the_node_has_a_state_is_asked_again(tmp_path: Path) -> None:
+    async with started(grown(tmp_path, keep_blocks=5)) as validator:
+        config, key = newcomer(tmp_path, address_of(validator)), node_key(NEWCOMER)
+        command = [sys.executable, "-c", UNSTEADY_SIGNER, str(tmp_path / "crashed"), key.seed.hex()]
+        (path := config.directory / "node.key").unlink()
+        KeyFile(config.name, ExternalSigner(command, key.public_key)).save(path)
+        async with started(config) as node:
+            await caught_up(node, validator)
+    assert ((tmp_path / "crashed").exists(), len(events(config, "state_synced"))) == (True, 1)
