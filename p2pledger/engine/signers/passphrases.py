@@ -49,7 +49,7 @@ def from_file(path: Path) -> str:
 
 
 @contextmanager
-def _interruptible() -> Iterator[None]:
+def interruptible() -> Iterator[None]:
     """Let Ctrl-C end a prompt. A service leaves signals to its event loop, which the prompt blocks."""
     with ExitStack() as stack:
         if threading.current_thread() is threading.main_thread():
@@ -62,7 +62,7 @@ def typed(key_file: Path, prompt: str = "Passphrase") -> str:
     why = "there is no terminal to prompt on"
     if sys.stdin is not None and sys.stdin.isatty():
         try:
-            with _interruptible():
+            with interruptible():
                 return getpass(f"{prompt} for {key_file}: ")
         except (EOFError, UnicodeDecodeError):
             why = "no text was typed"

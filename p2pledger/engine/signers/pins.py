@@ -15,7 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, from_file
+from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, from_file, interruptible
 from p2pledger.primitives.errors import BadConfiguration, SignerFailed
 
 _SALT_BYTES: Final = 16
@@ -41,7 +41,7 @@ def configured(token: str) -> str | None:
 def typed(token: str) -> str:
     """Prompt without echo. Raises SignerFailed ``no_pin`` without a terminal, so no service hangs."""
     if sys.stdin is not None and sys.stdin.isatty():
-        with suppress(EOFError, UnicodeDecodeError):
+        with suppress(EOFError, UnicodeDecodeError), interruptible():
             if pin := getpass(f"PIN of token {token}: "):
                 return pin
     raise SignerFailed(f"token {token!r} needs a PIN", hint=f"Set {PIN_FILE_VARIABLE} or {PIN_VARIABLE}", code="no_pin")
