@@ -7,15 +7,30 @@ from typing import Any
 
 import pytest
 
+from tests.released.history import RECORDED
 
-def unpacked(release: Path, name: str, folder: Path, archive: str = "clusters.tar.gz") -> Path:
-    """The directory of one of them, below ``folder``. ``release``: the folder of what the version left."""
-    subprocess.run(["tar", "-xzf", release / archive, "--no-same-owner", "-C", folder, name], check=True)
+ENGINES = ("simplex", "dpos", "pow")
+MARKETS = {
+    "e67925b": ("governance", "repo", "contracts", "netting", "credit", "fails"),
+    "8f7fdf91": ("repos", "exchange", "corporate-actions", "offerings", "confidential", "your-company"),
+}
+"""Release -> the pages of its manual whose networks are recorded."""
+
+
+def unpacked(commit: str, name: str, folder: Path) -> Path:
+    """Unpack a release's network of this engine or market into ``folder``, and return its directory."""
+    archive = RECORDED / commit / ("clusters.tar.xz" if name in ENGINES else "markets.tar.xz")
+    subprocess.run(["tar", "-xJf", archive, "--no-same-owner", "-C", folder, name], check=True)
     return folder / name
+
+
+def facts_in(directory: Path) -> Any:
+    """Return the answers that the release gave when it wrote this directory."""
+    return json.loads((directory / "facts.json").read_text(encoding="utf-8"))
 
 
 def enter_samples(archive: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Unpack recorded samples into the new working directory, and return the facts that the release reported."""
     subprocess.run(["tar", "-xJf", archive, "--no-same-owner", "-C", folder], check=True)
     monkeypatch.chdir(folder)
-    return json.loads(Path("facts.json").read_text(encoding="utf-8"))
+    return facts_in(folder)

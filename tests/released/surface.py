@@ -72,12 +72,6 @@ def moved_modules() -> Mapping[str, str]:
     return {old: home for old, home in homes.items() if home != old and home in present}
 
 
-def promised(record: Description) -> Description:
-    """A release's record without its internal modules, which it lists with no names."""
-    modules = {name: names for name, names in record["modules"].items() if names or name in RELEASED_MODULES}
-    return {**record, "modules": modules}
-
-
 def names_of(module: ModuleType) -> Description:
     """What a module exports; one without ``__all__`` exports the classes that it defines."""
     own = [name for name, thing in vars(module).items() if getattr(thing, "__module__", "") == module.__name__]

@@ -15,12 +15,10 @@ import pytest
 
 from tests.cli.commands import Command
 from tests.released.history import RELEASED, environment_of, program_of
-from tests.released.stored import unpacked
+from tests.released.stored import facts_in, unpacked
 from tests.released.surface import answer_faults
 
 BOND, SHARE = "CND100000017@CSDC", "CNE100000007@CSDC"
-INSTRUCTION = "31897a9e0ba489e6330a0bd9e09de6282c665af95ca82ed7acbad638a4af3176"
-TRANSFER = "09d58ab71a7afe72719a7a1d86c355c8a93e78876c9e42afb30da5c33370d498"
 
 RUNNING = [
     "block show 5",
@@ -32,8 +30,8 @@ RUNNING = [
     "holdings broker-1",
     "holdings brokr-1",
     "instruction list",
-    f"instruction show {INSTRUCTION}",
-    f"instruction simulate {INSTRUCTION}",
+    "instruction show {instruction}",
+    "instruction simulate {instruction}",
     "investor broker-1 --as broker-1",
     "keys show simplex/keys/broker-1.json",
     f"look-through broker-1 {SHARE} --as CSDC",
@@ -46,7 +44,7 @@ RUNNING = [
     "proof verify bond.proof --amount 5000",
     "stake show broker-1",
     "tasks broker-2",
-    f"tx show {TRANSFER} --valid-until 1004",
+    "tx show {transfer[id]} --valid-until {transfer[valid_until]}",
     f"tx transfer broker-1 broker-2 {SHARE} 5 --simulate",
     f"tx transfer broker-1 broker-2 {SHARE} 999999999 --simulate",
     "validators show",
@@ -111,11 +109,12 @@ def without_measures(answer: dict[str, Any]) -> dict[str, Any]:
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
 def test_commands_answer_as_they_did(
-    commit: str, shared_data: Path, tmp_path: Path, p2pledger: Command, monkeypatch: pytest.MonkeyPatch
+    commit: str, tmp_path: Path, p2pledger: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     earlier = program_of(commit)
-    place = ("--directory", unpacked(shared_data / "released" / commit, "simplex", tmp_path))
+    place = ("--directory", unpacked(commit, "simplex", tmp_path))
+    facts = facts_in(place[1])
 
     def ask_here(question: str) -> tuple[int, object]:
         done = p2pledger(*question.split(), "--json", P2PLEDGER_DIRECTORY=str(place[1]))
@@ -128,7 +127,7 @@ def test_commands_answer_as_they_did(
     up = p2pledger("cluster", "up", "--detach", *place)
     assert up.code == 0, up.talk
     try:
-        found = compare(RUNNING)
+        found = compare([question.format_map(facts) for question in RUNNING])
     finally:
         p2pledger("cluster", "down", *place)
     found += compare(RESTING)

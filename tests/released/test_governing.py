@@ -21,8 +21,8 @@ change = [{ do = "set_parameter", name = "block_bytes", value = 8388608 }, { do 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("commit", RELEASED)
-async def test_a_stored_cluster_is_governed(commit, shared_data, tmp_path, p2pledger):
-    directory = unpacked(shared_data / "released" / commit, "simplex", tmp_path)
+async def test_a_stored_cluster_is_governed(commit, tmp_path, p2pledger):
+    directory = unpacked(commit, "simplex", tmp_path)
     genesis, rules, proposal = load_genesis(directory), tmp_path / "rules.json", tmp_path / "proposal.toml"
     proposal.write_text(PROPOSAL, encoding="utf-8")
 

@@ -16,8 +16,8 @@ from tests.released.stored import unpacked
 
 
 @pytest.mark.parametrize(("market", "expected"), [("netting", "net_settlement"), ("repo", "repo_opening")])
-def test_a_stored_index_is_migrated(market, expected, shared_data, tmp_path):
-    directory = unpacked(shared_data / "released" / "e67925b", market, tmp_path, "markets.tar.gz")
+def test_a_stored_index_is_migrated(market, expected, tmp_path):
+    directory = unpacked("e67925b", market, tmp_path)
     node = next(directory.rglob(INDEX_FILE)).parent.parent
     genesis = load_genesis(node)
     with closing(IndexReader(node / INDEX_FOLDER, genesis.network_id)) as reader:
@@ -35,8 +35,8 @@ def test_a_stored_index_is_migrated(market, expected, shared_data, tmp_path):
 
 
 @pytest.mark.parametrize("market", ["exchange", "offerings", "repos"])
-def test_format_5_gives_the_same_answers_before_and_after_its_migration_and_as_a_rebuild(market, shared_data, tmp_path):
-    directory = unpacked(shared_data / "released" / "8f7fdf91", market, tmp_path, "markets.tar.gz")
+def test_format_5_gives_the_same_answers_before_and_after_its_migration_and_as_a_rebuild(market, tmp_path):
+    directory = unpacked("8f7fdf91", market, tmp_path)
     node = next(directory.rglob(INDEX_FILE)).parent.parent
     genesis = load_genesis(node)
     with closing(IndexReader(node / INDEX_FOLDER, genesis.network_id)) as reader:

@@ -1,15 +1,11 @@
 """A program written against an earlier version runs unchanged: names, parameters, commands, flags, codes, exit codes.
 
-Two witnesses say what there was. The record of a release lists its names, parameters and flags. The release itself, out
-of the history, is asked for the rest: defaults of parameters, members of enumerations, arguments of commands, codes of
-errors, schemas.
+Each release described itself in ``recorded/COMMIT/surface.json.xz``: names, parameters and their defaults, members of
+enumerations, commands with their flags and arguments, error codes and schemas.
 """
 
 import json
-import os
-import subprocess
-import sys
-from pathlib import Path
+import lzma
 from types import ModuleType
 from typing import Any
 
@@ -18,33 +14,16 @@ import typer
 
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, program_of
+from tests.released.history import NEWEST_RULES_OF, RECORDED, RELEASED, REPOSITORY
 
 
 @pytest.mark.parametrize("commit", RELEASED)
-@pytest.mark.slow
-def test_what_the_record_of_a_release_lists_is_there(commit: str, shared_data: Path) -> None:
-    record = json.loads((shared_data / "released" / commit / "surface.json").read_text(encoding="utf-8"))
-    found = list(surface.faults(surface.promised(record)))
-    assert not found, "\n" + "\n".join(found)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("commit", RELEASED)
-def test_what_a_release_says_of_itself_is_true_here(commit: str) -> None:
-    source = program_of(commit)
-    told = subprocess.run(
-        [sys.executable, surface.__file__],
-        cwd=source,
-        # Python can read the parameters of the reference core.
-        env={**os.environ, "PYTHONPATH": str(source), "P2PLEDGER_CORE": "reference"},
-        stdout=subprocess.PIPE,
-        check=True,
-    )
+def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
+    record = json.loads(lzma.decompress((RECORDED / commit / "surface.json.xz").read_bytes()))
     # These defaults mean "the newest rules version", whichever that is.
     newest = f"was {NEWEST_RULES_OF[commit]} where it is left out, and is {NEWEST_RULES}"
     moving = (f"Consortium.make(): rules {newest}", f"(): rules_version {newest}")
-    found = [fault for fault in surface.faults(json.loads(told.stdout)) if not fault.endswith(moving)]
+    found = [fault for fault in surface.faults(record) if not fault.endswith(moving)]
     # This default means "all later tables". One that a release did not have counts only while it has rows.
     found = [fault for fault in found if "securities_root(): later was" not in fault]
     # Three commands had two options --draft, and the optional one hid the required one, so that every call failed.
@@ -66,8 +45,6 @@ def test_the_next_release_promises_released_paths_and_no_internal_modules() -> N
     assert public == surface.RELEASED_MODULES | set(surface.added_exports())
     assert {"p2pledger.cli.walk", "p2pledger.verification.walk", "p2pledger.ocf"} <= public
     assert not public & {"p2pledger.services.ocf.package", "p2pledger.services.rscoin.purse"}
-    record = {"modules": {"p2pledger.cli": {}, "p2pledger.verification": {}, "p2pledger.books": {"Book": {}}}}
-    assert list(surface.promised(record)["modules"]) == ["p2pledger.cli", "p2pledger.books"]
 
 
 def test_exit_codes_mean_what_they_meant() -> None:

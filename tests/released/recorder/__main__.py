@@ -1,16 +1,18 @@
-"""Record the chains and the stored samples of a release, with that release's own code.
+"""Record the interfaces, the chains and the stored data of a release, with that release's own code.
 
-    python -m tests.released.recorder COMMIT [--only chains|samples] [--cases FOLDER]
+    python -m tests.released.recorder COMMIT [--only PART]... [--cases FOLDER]
 
 The release is built from the Git history. The results go to ``tests/released/recorded/COMMIT/``; commit them, add
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
-The other files of this folder run under the release, not under today's code. So they import the release's module
-paths and test helpers, and must not follow when these move. They are written for the newest release, 8f7fdf91, and
-are adapted to the next one when that is recorded. The recorder of e67925b is this folder as of 8f7fdf91.
+The parts ``surface``, ``clusters`` and ``markets`` work with every release. The scripts for ``chains`` and ``samples``
+run under the release, not under today's code. So they import the release's module paths and test helpers, and must
+not follow when these move. They are written for release 0.3.0, and are adapted to the next one when that is recorded.
+The scripts for 0.2.0 are this folder as of 0.3.0.
 """
 
 import argparse
+import lzma
 import os
 import subprocess
 import sys
@@ -18,8 +20,10 @@ import tempfile
 from pathlib import Path
 
 from tests.released.history import RECORDED, environment_of, program_of
+from tests.released.recorder.networks import record_clusters, record_markets
 
 HERE = Path(__file__).resolve().parent
+PARTS = ("surface", "clusters", "markets", "chains", "samples")
 STORIES = (
     "tests/ledger",
     "tests/programs/test_templates.py",
@@ -37,7 +41,7 @@ A few fail, because ``block_log.py`` replaces helpers on which they rely. Their 
 
 def run(program: Path, *arguments: object, check: bool = True, **variables: str) -> None:
     """Run Python under a release."""
-    environment = {**os.environ, **environment_of(program), "PYTHONHASHSEED": "0", **variables}
+    environment = {**os.environ, "PYTHONHASHSEED": "0", **variables}
     environment["PYTHONPATH"] += os.pathsep + str(HERE)
     subprocess.run([sys.executable, *map(str, arguments)], cwd=program, env=environment, check=check)
 
@@ -61,19 +65,34 @@ def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
         run(program, HERE / "choose.py", folder, *logs)
 
 
+def record_surface(program: Path, folder: Path) -> None:
+    # Python can read the parameters of the reference core, but not those of the compiled one.
+    environment = {**os.environ, "P2PLEDGER_CORE": "reference"}
+    described = subprocess.check_output([sys.executable, HERE.parent / "surface.py"], cwd=program, env=environment)
+    (folder / "surface.json.xz").write_bytes(lzma.compress(described))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         "python -m tests.released.recorder", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("commit")
-    parser.add_argument("--only", choices=("chains", "samples"))
+    parser.add_argument("--only", choices=PARTS, action="append")
     parser.add_argument("--cases", type=Path, help="more pytest files; their chains are kept whole, even if they fail")
     options = parser.parse_args()
     program, folder = program_of(options.commit), RECORDED / options.commit
     folder.mkdir(parents=True, exist_ok=True)
-    if options.only != "samples":
+    os.environ.update(environment_of(program))
+    parts = options.only or PARTS
+    if "surface" in parts:
+        record_surface(program, folder)
+    if "clusters" in parts:
+        record_clusters(folder)
+    if "markets" in parts:
+        record_markets(program, folder)
+    if "chains" in parts:
         record_chains(program, folder, options.cases)
-    if options.only != "chains":
+    if "samples" in parts:
         for name in ("samples", "service_samples"):
             run(program, HERE / f"{name}.py", folder / f"{name}.tar.xz")
 
