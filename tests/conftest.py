@@ -1,4 +1,4 @@
-"""What all tests share: how hypothesis draws its examples, and where the real data lie."""
+"""What all tests share: how hypothesis draws its examples, how processes start, and the public data."""
 
 import gc
 import os
@@ -12,7 +12,8 @@ import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
-from tests import forking
+from tests import forking, skips
+from tests.public_data import DATA, PublicData
 from tests.sizes import FULL_SIZE
 
 # A shell that starts a command in the background has it ignore SIGINT, and so would every process that a test starts
@@ -60,6 +61,12 @@ def pytest_collection_finish() -> None:
     gc.freeze()
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    if lines := skips.summary(report.longrepr[2] for report in terminalreporter.stats.get("skipped", ())):
+        terminalreporter.section("skipped tests")
+        terminalreporter.line("\n".join(lines))
+
+
 @pytest.fixture(scope="session", autouse=True)
 def fork_server() -> Iterator[None]:
     """At the short size, nodes and commands are forked (``tests/forking.py``)."""
@@ -91,12 +98,6 @@ def rewrite(request: pytest.FixtureRequest) -> bool:
 
 
 @pytest.fixture(scope="session")
-def shared_data() -> Path:
-    """The folder of public data files that are too large, or not free enough, for the repository.
-
-    P2PLEDGER_DATA names it; otherwise ../shared/data beside the repository. Without it the test is skipped.
-    """
-    folder = Path(os.environ.get("P2PLEDGER_DATA") or REPOSITORY.parent / "shared" / "data")
-    if not folder.is_dir():
-        pytest.skip(f"no data folder at {folder}; P2PLEDGER_DATA can name another")
-    return folder
+def shared_data() -> PublicData:
+    """The folder of public data. Asking it for a file of an absent source skips the test."""
+    return DATA

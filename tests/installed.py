@@ -44,7 +44,8 @@ def check_installation(requirement: str, *, has_compiler: bool) -> None:
 
         print(version := installed("p2pledger", "node", "version"), end="", flush=True)
         assert "compiled core" in version
-        print(installed("p2pledger", "demo", "--explorer").splitlines()[-1], flush=True)
+        report = installed("p2pledger", "demo", "--explorer")
+        print(*(line for line in report.splitlines() if line.startswith("VERDICT")), flush=True)
         for example in sorted(REPOSITORY.glob("examples/*.py")):
             assert installed("python", shutil.copy(example, place)), f"{example.name} printed nothing"
             print(f"test-dist: {example.name} ran", flush=True)

@@ -164,13 +164,13 @@ def test_mutations_of_a_batch(native: Native) -> None:
         check(native, batch)
 
 
-def test_published_vectors_at_every_level(native: Native, shared_data: Path) -> None:
+def test_published_vectors_at_every_level(native: Native, shared_data) -> None:
     """RFC 8032 and C2SP/wycheproof, of which ZIP 215 differs in case 151 alone; each alone, and all in one batch."""
     cases = []
-    for line in (shared_data / "vectors" / "rfc_sign.input.txt").read_text().splitlines():
+    for line in (shared_data / "vectors/rfc_sign.input.txt").read_text().splitlines():
         _, key, message, signed = (bytes.fromhex(field) for field in line.split(":")[:4])
         cases.append(curve.Case(key, signed[:64], message, True))
-    suite = json.loads((shared_data / "vectors" / "wycheproof_ed25519_test.json").read_text())
+    suite = json.loads((shared_data / "vectors/wycheproof_ed25519_test.json").read_text())
     for group in suite["testGroups"]:
         key = bytes.fromhex(group.get("publicKey", group.get("key"))["pk"])
         for test in group["tests"]:

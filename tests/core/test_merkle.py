@@ -3,7 +3,6 @@
 import base64
 import json
 from hashlib import sha256
-from pathlib import Path
 from types import ModuleType
 
 import pytest
@@ -109,10 +108,10 @@ def test_both_implementations_agree(leaves: list[bytes], data: st.DataObject) ->
     assert core.merkle_proof(leaves, index) == _reference.merkle_proof(leaves, index)
 
 
-def test_inclusion_vectors_good_and_bad(core: ModuleType, shared_data: Path) -> None:
+def test_inclusion_vectors_good_and_bad(core: ModuleType, shared_data) -> None:
     """transparency-dev/merkle, testdata/inclusion."""
     good = bad = 0
-    for path in sorted((shared_data / "vectors" / "merkle" / "inclusion").rglob("*.json")):
+    for path in sorted((shared_data / "vectors/merkle" / "inclusion").rglob("*.json")):
         case = json.loads(path.read_text())
         proof = [base64.b64decode(sibling) for sibling in case["proof"] or []]
         root, leaf_hash = base64.b64decode(case["root"] or ""), base64.b64decode(case["leafHash"] or "")

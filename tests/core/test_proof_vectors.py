@@ -19,9 +19,7 @@ def core(request):
 
 @pytest.fixture
 def vectors(shared_data):
-    path = shared_data / "vectors" / "confidential-proofs.json"
-    if not path.exists():
-        pytest.skip(f"no {path}")
+    path = shared_data / "vectors/confidential-proofs.json"
     return json.loads(path.read_text(encoding="utf-8"))
 
 

@@ -4,7 +4,6 @@ import hashlib
 import json
 import random
 from collections.abc import Callable, Sequence
-from pathlib import Path
 
 import pytest
 from nacl.bindings import crypto_sign_open
@@ -214,8 +213,8 @@ def test_what_libsodium_accepts_is_valid() -> None:
         assert _reference.verify_zip215(key, signature, message)
 
 
-def test_rfc_8032_known_answers(shared_data: Path) -> None:
-    lines = (shared_data / "vectors" / "rfc_sign.input.txt").read_text().splitlines()
+def test_rfc_8032_known_answers(shared_data) -> None:
+    lines = (shared_data / "vectors/rfc_sign.input.txt").read_text().splitlines()
     keys, signatures, messages = [], [], []
     for line in lines:
         _, key, message, signed = (bytes.fromhex(field) for field in line.split(":")[:4])
@@ -229,9 +228,9 @@ def test_rfc_8032_known_answers(shared_data: Path) -> None:
         assert not _reference.verify_zip215(keys[i], signatures[i], messages[i] + b"\0")
 
 
-def test_wycheproof(verify_batch: Verify, shared_data: Path) -> None:
+def test_wycheproof(verify_batch: Verify, shared_data) -> None:
     """C2SP/wycheproof. Case 151 is marked invalid and is the one that ZIP 215 accepts."""
-    suite = json.loads((shared_data / "vectors" / "wycheproof_ed25519_test.json").read_text())
+    suite = json.loads((shared_data / "vectors/wycheproof_ed25519_test.json").read_text())
     cases = 0
     for group in suite["testGroups"]:
         key = bytes.fromhex(group.get("publicKey", group.get("key"))["pk"])

@@ -2,7 +2,6 @@
 
 import csv
 import gzip
-from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -84,7 +83,7 @@ def test_other_texts_are_no_isin(text: str) -> None:
     assert not isin_is_valid(text)
 
 
-def test_all_isins_of_a_trading_day_are_valid(shared_data: Path) -> None:
+def test_all_isins_of_a_trading_day_are_valid(shared_data) -> None:
     isins = set()
     for tape in sorted((shared_data / "xetra_20170728").glob("*.csv.gz")):
         with gzip.open(tape, "rt", encoding="utf-8") as lines:

@@ -79,7 +79,7 @@ def check(case, run):
 
 @pytest.fixture
 def cases(shared_data):
-    with lzma.open(shared_data / "vectors" / "evm-cancun.jsonl.xz", "rt") as lines:
+    with lzma.open(shared_data / "vectors/evm-cancun.jsonl.xz", "rt") as lines:
         found = list(lines)
     assert len(found) == 6_697
     return found

@@ -160,10 +160,8 @@ def test_a_folder_without_a_tape_is_named(tmp_path: Path) -> None:
         list(read_bars(tmp_path / "nowhere"))
 
 
-def test_the_real_tape(shared_data: Path) -> None:
+def test_the_real_tape(shared_data) -> None:
     folder = shared_data / "xetra_20170728"
-    if not folder.is_dir():
-        pytest.skip(f"no tape at {folder}")
     tape = source(folder, limit=5_000)
     trades = list(tape.trades)
     assert len(trades) == 5_000

@@ -1,7 +1,6 @@
 """The reference contracts of the ACTUS foundation: contracts of 18 types, with the events that they must give."""
 
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -43,10 +42,8 @@ COLUMNS = {
 }
 
 
-def reference(shared_data: Path, type_: str) -> Iterator[tuple[Filed, list[dict[str, Any]]]]:
+def reference(shared_data, type_: str) -> Iterator[tuple[Filed, list[dict[str, Any]]]]:
     path = shared_data / "actus" / f"{type_.lower()}.json"
-    if not path.exists():
-        pytest.skip(f"no reference contracts at {path}")
     for name, given in contracts_in(path.read_bytes(), path.name).items():
         given["terms"] |= AS_CALCULATED.get(name, {})
         yield read_contract(name, given, path.name), given["results"]
@@ -68,7 +65,7 @@ def differences(name: str, event: Event, expected: dict[str, Any]) -> Iterator[s
 
 
 @pytest.mark.parametrize("type_", FILES)
-def test_each_contract_gives_the_events_of_the_reference(shared_data: Path, type_: str) -> None:
+def test_each_contract_gives_the_events_of_the_reference(shared_data, type_: str) -> None:
     wrong = []
     for filed, results in reference(shared_data, type_):
         events = contract_of(filed.terms, filed.observed, filed.until).project()
@@ -80,7 +77,7 @@ def test_each_contract_gives_the_events_of_the_reference(shared_data: Path, type
 
 
 @pytest.mark.parametrize("type_", FILES)
-def test_steps_from_stored_states_give_the_events_of_the_projection(shared_data: Path, type_: str) -> None:
+def test_steps_from_stored_states_give_the_events_of_the_projection(shared_data, type_: str) -> None:
     """As a ledger does it: between two events nothing is left but the bytes of a state."""
     for filed, _ in reference(shared_data, type_):
         contract = contract_of(filed.terms, filed.observed, filed.until)
@@ -92,6 +89,6 @@ def test_steps_from_stored_states_give_the_events_of_the_projection(shared_data:
 
 
 @pytest.mark.parametrize("type_", FILES)
-def test_no_contract_of_the_reference_is_refused(shared_data: Path, type_: str) -> None:
+def test_no_contract_of_the_reference_is_refused(shared_data, type_: str) -> None:
     for filed, _ in reference(shared_data, type_):
         assert [fault for fault in lint(filed.terms, filed.until) if fault.is_fatal] == [], filed.name

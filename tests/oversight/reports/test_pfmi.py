@@ -1,7 +1,6 @@
 """The disclosure follows the live configuration, cites commands that work, and keeps a closed network's data out."""
 
 import csv
-import os
 import re
 import shlex
 from collections.abc import Iterator
@@ -217,10 +216,8 @@ def test_a_foreign_link_without_caps_is_a_risk() -> None:
     assert links.endswith("No cap limits their amounts.")
 
 
-def test_the_roles_of_each_principle_agree_with_the_shared_table() -> None:
-    table = Path(os.environ.get("P2PLEDGER_DATA", "")) / "pfmi/principles.csv"
-    if not table.is_file():
-        pytest.skip("P2PLEDGER_DATA has no pfmi/principles.csv")
+def test_the_roles_of_each_principle_agree_with_the_shared_table(shared_data) -> None:
+    table = shared_data / "pfmi/principles.csv"
     columns = {"csd": Role.DEPOSITORY, "sss": Role.SETTLEMENT_SYSTEM, "ccp": Role.COUNTERPARTY}
     for principle, row in zip(PRINCIPLES, csv.DictReader(table.read_text().splitlines()), strict=True):
         assert [role in principle.roles for role in columns.values()] == [row[name] == "yes" for name in columns]

@@ -158,7 +158,7 @@ def test_what_does_not_fit_is_queued(office: Office, old: str, new: str, wanted:
     assert code(office.out("rejection", number).PrcgSts.Rjctd) == wanted
 
 
-def test_the_public_samples_break_their_own_schema(office: Office, shared_data: Path) -> None:
+def test_the_public_samples_break_their_own_schema(office: Office, shared_data) -> None:
     told = office.run("message", "in", shared_data / "iso20022", "--json").values["lines"]
     assert [line["outcome"] for line in told] == ["queued"] * 3
     assert (told[1]["tx_id"], "TradDtls is missing" in told[1]["reason"]) == ("DVP-FIXTURE-1", True)
@@ -335,7 +335,7 @@ def test_spellings_of_identifiers_come_in_and_bics_go_out(office: Office, cluste
     assert "sese.023.001.13" in office.run("rulebook", "--json").values["rules"]["messages"]["sese.023"]["versions"]
 
 
-def test_official_schemas_also_check_descriptive_elements(office: Office, shared_data: Path) -> None:
+def test_official_schemas_also_check_descriptive_elements(office: Office, shared_data) -> None:
     with office.settings(f'schemas = "{shared_data / "iso20022_schemas"}"'):
         line = office.send(office.file("XSD", "</SttlmDt>", "</SttlmDt><DealPric><Nonsense/></DealPric>"))
         assert "'Nonsense': This element is not expected" in line["reason"]
