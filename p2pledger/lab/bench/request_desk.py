@@ -3,9 +3,9 @@
 Names and signers are resolved by the library, many requests at a time so that their reads share messages. Salts and
 keys are random, so no two generators or runs produce the same account, record or transaction.
 
-A transaction is valid until a height, and nobody knows the height of a later time: it depends on the load. So only the
-first requests are signed in advance. The others wait with blank signatures, and are signed as they leave the spool.
-So is one that has used up half of its validity by then.
+A transaction expires at a height, and future heights depend on the load. So only the first requests are signed in
+advance. The others wait with blank signatures, and are signed as they leave the spool. A request signed in advance is
+signed again if half of its validity has passed by then.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _BLANK: Final = bytes(64)
 _VALID_UNTIL, _SALT = 2, 3
 """Positions in a transaction's body. The first byte of the salt is 1 if a signature is to be corrupted."""
 _MAX_NODE_LAG: Final = 100
-"""Blocks by which a node may be behind the one that told the height, and still accept the transactions."""
+"""The blocks by which a node may lag the one that reported the height, and still accept the transactions."""
 
 
 def valid_heights(replay_window: int) -> int:
@@ -87,9 +87,9 @@ class RequestDesk:
 
     @asynccontextmanager
     async def orders(self, folder: Path, *, signed: int) -> AsyncIterator[Iterator[Order]]:
-        """Give ``setup.count`` orders, which wait in ``folder``. The first ``signed`` of them are signed in advance.
+        """Provide ``setup.count`` orders, spooled in ``folder``. The first ``signed`` of them are signed in advance.
 
-        The workload is closed when the block ends.
+        The workload is closed when the ``with`` block ends.
         """
         with user_code(self._name, self._script):
             requests = self._script(self._setup)

@@ -17,7 +17,10 @@ __all__ = ["run_again"]
 
 
 def run_again(before: Results, folder: Path, progress: Progress) -> Results:
-    """The same measurement with the same arguments, into another folder. InvalidInput where they are not all there."""
+    """Repeat a measurement with the same arguments, into another folder.
+
+    Raises InvalidInput if arguments are missing.
+    """
     measure: Callable[[Path, Progress], Results]
     try:
         match before.kind:

@@ -1,12 +1,12 @@
-"""A result folder: everything that a figure was made from, so that anybody can look again, or run it again.
+"""A result folder: the raw data of a measurement, so that anybody can check or repeat it.
 
     manifest.json     what was measured, with which arguments, on which machine; *partial* until the last run is in
     runs/NNN.json     one run each: its plan, its counts, its histogram (base64), its series, its faults
     rows.csv          the rows of the table, as shown
     report.html       the same with plots; needs no network
 
-Each file is written whole or not at all. A measurement that is interrupted leaves a folder that says so and can be
-read up to the last run that ended.
+Each file is written atomically. An interrupted measurement leaves a folder that is marked partial, and is readable up
+to the last finished run.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Results:
 
     @classmethod
     def create(cls, folder: Path, kind: str, arguments: Mapping[str, Any], machine: Machine, note: str) -> Self:
-        """Makes the folder. InvalidInput (``folder_in_use``) if there is something in it already."""
+        """Create the folder. Raises InvalidInput ``folder_in_use`` if it is not empty."""
         if folder.exists() and any(folder.iterdir()):
             raise InvalidInput(
                 "the result folder is not empty",
@@ -61,7 +61,7 @@ class Results:
 
     @classmethod
     def open(cls, folder: Path) -> Self:
-        """Reads a folder. InvalidInput where it is none, or one of another version of the schema."""
+        """Read a folder. Raises InvalidInput if it is not a result folder, or has another schema version."""
         path = folder / _MANIFEST
         try:
             manifest = json_of(read_bounded(path), str(path), "result of a measurement", code="no_results")
@@ -97,7 +97,7 @@ class Results:
             raise _unreadable(path, error) from error
 
     def add_run(self, values: Mapping[str, Any]) -> None:
-        """Keeps a run. It counts from now on, even if the machine stops here."""
+        """Store a run durably."""
         number = len(list((self.folder / _RUNS).glob("*.json"))) + 1
         _write(self.folder / _RUNS / f"{number:03d}.json", json.dumps(values))
 

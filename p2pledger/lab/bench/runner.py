@@ -1,4 +1,4 @@
-"""Starts runs, each in a fresh process, one after another, and follows what they tell."""
+"""Starts runs one after another, each in a fresh process, and follows their progress reports."""
 
 from __future__ import annotations
 

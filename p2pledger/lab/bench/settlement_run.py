@@ -3,7 +3,7 @@
     1  the cluster starts, its ledger is opened; orders are signed beforehand (``load/spool.py``; not measured)
     2  the window: orders fall due at their moments, whatever the ledger does; those of the warm-up do not count
     3  every order is followed to its end, or until its client has waited as long as the limit says
-    4  the gate: all nodes agree on one chain and one state root, every order is accounted for, supply is conserved by
+    4  the checks: all nodes agree on one chain and one state root, every order is accounted for, supply is conserved by
        the ledger's own count and by books that share no code with it. A run that fails here has no figures.
        These books know only trades, so a user's script (``load/workload.py``) is not recounted.
 
@@ -91,7 +91,7 @@ _AGREE_WITHIN_S: Final = 60.0
 _FINALITIES: Final = 3
 """The minimum wait for a cluster, in multiples of a block's time to finality."""
 _LAG_LIMIT_MS: Final = 1.0
-"""Lateness that a generator is always allowed."""
+"""The generator lag that is always tolerated."""
 _LAG_SHARE: Final = 0.05
 """The generator's allowed lag as a share of the median latency, if that is greater. Orders wait for at most a third of
 it so that they share a message, whose cost does not depend on its size.
@@ -141,7 +141,7 @@ class Plan:
         return self.index or self.workload == MARKET or self.through not in (NATIVE, LIBRARY)
 
     def check(self) -> Self:
-        """InvalidInput or BadConfiguration where it cannot be run."""
+        """Return the plan if it can be run. Raises InvalidInput or BadConfiguration."""
         if script_of(self.workload) is None:
             workload(self.workload, 1, self.seed, money_register=BANK)
         elif self.through != NATIVE:
@@ -226,7 +226,7 @@ class Plan:
 
 
 def moments_of(plan: Plan) -> Iterator[float]:
-    """``Plan.moments``, one at a time."""
+    """Yield the due times of ``Plan.moments``, one at a time."""
     moments = Arrivals.parse(plan.arrivals).due_s(plan.seconds, plan.seed)
     yield next(moments, 0.0)
     yield from moments
@@ -234,9 +234,10 @@ def moments_of(plan: Plan) -> Iterator[float]:
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """What one node used, moved and finalised in ``wall_s`` seconds, from the end of the warm-up to that of the window.
+    """One node's resource use, traffic and finalised blocks in the ``wall_s`` seconds from the end of the warm-up to
+    the end of the window.
 
-    All figures come from the same two readings. A rate is one of them over ``wall_s``, not over the plan's seconds.
+    All figures come from the same two readings. For a rate, divide by ``wall_s``, not by the plan's seconds.
     """
 
     name: str
@@ -281,13 +282,13 @@ class Run:
     transaction_bytes: float
     """The mean size of an order."""
     block_times: tuple[BlockTimes, ...]
-    """Blocks made after the warm-up and within the window; empty without a trace."""
+    """The times of the blocks made after the warm-up and within the window; empty without a trace."""
     series: tuple[tuple[float, int, int], ...]
     nodes: tuple[Usage, ...]
     faults: tuple[str, ...]
     """Why the run is not correct; empty if it is."""
     stages: Breakdown = field(default_factory=dict)
-    """Empty unless the plan asks for it."""
+    """The latency breakdown by stage; empty unless the plan asks for it."""
     kinds: dict[str, Histogram] = field(default_factory=dict)
     """In a mixed workload, the latencies of the transactions that ended as expected, by kind of business."""
     index_lags: tuple[tuple[float, float], ...] = ()
@@ -305,14 +306,14 @@ class Run:
 
     @property
     def is_saturated(self) -> bool:
-        """Whether the generator itself was too late for its figures to be those of the ledger.
+        """Whether the generator lagged too much for the figures to describe the ledger.
 
-        Through another interface than the native one, the client is part of what is measured.
+        With an interface other than the native one, the client is part of what is measured.
         """
         return self.plan.through == NATIVE and self.lag_p99_ms > lag_allowed_ms(self.latencies)
 
     def values(self) -> dict[str, Any]:
-        """For JSON: the histogram as base64."""
+        """Return the run as JSON values, with the histogram in base64."""
         latencies = b64encode(self.latencies.encode()).decode()
         plain = {name: getattr(self, name) for name in self.__dataclass_fields__}
         nodes = [asdict(node) for node in self.nodes]
@@ -322,9 +323,9 @@ class Run:
 
 
 async def run_plan(plan: Plan, progress: Progress, meanwhile: _Task | None = None) -> Run:
-    """Runs a plan on a new cluster. P2PLedgerError where it could not be run at all.
+    """Run a plan on a new cluster. Raises P2PLedgerError if it could not be run at all.
 
-    ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to its own end.
+    ``meanwhile`` is started with the cluster and its world just before the window opens, and runs to completion.
     """
     plan.check()
     count = sum(1 for _ in moments_of(plan))
@@ -542,7 +543,10 @@ def _final_s(plan: Plan) -> float:
 
 
 def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
-    """Enter each order when it is signed, which is mostly before the window. Those that do not settle are reversed."""
+    """Enter each order in the books when it is signed, mostly before the window.
+
+    Those that do not settle are reversed.
+    """
     for order in orders:
         for trade in (order.trade, *order.more):
             books.settle(trade)
@@ -620,7 +624,7 @@ async def _measure_usage(cluster: Cluster, name: str, plan: Plan, load: Generato
 
 
 async def _index_process(cluster: Cluster) -> int:
-    """Wait until the index has the opening. Return its process id: it is the only child of the first node."""
+    """Wait until the index has the set-up blocks. Return its process id: it is the only child of the first node."""
     with trio.move_on_after(_INDEXED_WITHIN_S):
         async with cluster.connect(oversees=True) as client:
             await wait_indexed(client, await patient_index(client))
@@ -695,7 +699,7 @@ async def _judge(
 
 
 async def _failed(cluster: Cluster, waits: _Waits, first_height: int, last_height: int) -> int:
-    """How many views (simplex) or slots (dpos, poa) failed; under pow and pos, where they are won by luck, 0."""
+    """Return how many views (simplex) or slots (dpos, poa) failed; always 0 under pow and pos."""
     genesis = cluster.genesis
     if last_height <= first_height or genesis.engine in ("pow", "pos"):
         return 0
@@ -715,9 +719,9 @@ async def _failed(cluster: Cluster, waits: _Waits, first_height: int, last_heigh
 
 
 async def nullified_between(first: Header, last: Header, header_at: Callable[[int], Awaitable[Header]]) -> int:
-    """Views without a block of the chain from one block to another, within each epoch.
+    """Count the views between two blocks that produced no block of the chain.
 
-    At the end of an epoch views go to blocks that only close it: what lies between two epochs is not counted.
+    Views between two epochs are not counted, since they go to blocks that only close the epoch.
     """
     if first.epoch == last.epoch:
         return (last.view - first.view) - (last.height - first.height)
@@ -728,10 +732,11 @@ async def nullified_between(first: Header, last: Header, header_at: Callable[[in
 
 
 def failed_slots(taken: Collection[int], waits: Iterable[tuple[float, float]], slot_s: float) -> int:
-    """Slots through which somebody waited from beginning to end, and from which no block is on the final chain.
+    """Count the failed slots: a client waited through the whole slot, and it has no block on the final chain.
 
-    It was missed, or its block was reverted. A slot in which nobody waited has not failed: poa rests without work.
-    Slots after the chain's last block are not counted. ``waits``: (from, to), in seconds since slot 0 began.
+    Such a slot was missed, or its block was reverted. A slot in which nobody waited has not failed, since poa idles
+    without work. Slots after the chain's last block are not counted. ``waits`` are (from, to), in seconds since slot 0
+    began.
     """
     last = max(taken, default=-1)
     needed: set[int] = set()

@@ -30,11 +30,11 @@ Runs = tuple[Sequence[float], Sequence[float]]
 """One positive figure of each run, before and after."""
 
 TOLERANCE: Final = 0.05
-"""For runs that alternate."""
+"""The tolerance for results that were measured in alternating runs."""
 DRIFT: Final = 0.15
 """The tolerance for results that were measured one after the other."""
 MIN_RUNS: Final = 3
-"""On each side. Uneven numbers also do if they have enough splits, such as two and five."""
+"""The fewest runs on each side. Unequal numbers also work if they have enough splits, such as two and five."""
 _ONE_IN: Final = 20
 _MAX_SPLITS: Final = 1_000
 _ADDED_DEVIATION: Final = 0.1
@@ -64,9 +64,9 @@ def increased(figures: Sequence[Runs], weights: Sequence[float] = (), tolerance:
 
 
 def runs_needed(runs: Runs, tolerance: float = TOLERANCE) -> int:
-    """Return 0 if a figure differs by under a quarter and cannot have doubled or halved, else the runs that would tell.
+    """Estimate the runs on each side that would decide whether a figure has changed.
 
-    The number is an estimate for each side.
+    Return 0 if it differs by less than a quarter, and cannot have doubled or halved.
     """
     before, after = ([log(value) for value in side] for side in runs)
     if not has_enough_runs(len(before), len(after)):

@@ -1,4 +1,4 @@
-"""The slowest programs for their gas that are known. A new one belongs here, and may lower the budget of a block."""
+"""The slowest known programs for their gas. Add any new one here; it may lower the gas budget of a block."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ PRICE_NAME: Final = "SHIBOR"
 
 
 class SlowProgram(NamedTuple):
-    """``loops``: a call uses all the gas that it gets. Otherwise many short calls fill the block."""
+    """A slow program.
+
+    With ``loops``, one call uses all the gas that it gets. Otherwise many short calls fill the block.
+    """
 
     name: str
     code: bytes
@@ -27,7 +30,10 @@ def creation_code(code: bytes) -> bytes:
 
 
 def system_call(signature: str, *arguments: int | str, gas: int | str = "GAS") -> str:
-    """Return assembly that calls the ledger, and leaves whether that succeeded. Text must leave one word."""
+    """Return assembly that calls the ledger and pushes its success flag.
+
+    A text argument is assembly that pushes one word.
+    """
     stores = " ".join(f"{each} {32 + 32 * at} MSTORE" for at, each in enumerate(arguments))
     selector = core.keccak256(signature.encode())[:4].hex()
     size = 4 + 32 * len(arguments)
@@ -42,11 +48,12 @@ def _largest(source: str) -> bytes:
 
 _JUMP_TO_END: Final = f"{MAX_CODE_BYTES - 2} JUMP"
 LARGE_CODE: Final = _largest(_JUMP_TO_END)
-"""All of it must be searched for jump destinations, in a pattern that no processor predicts."""
+"""Code of the maximum size that must all be scanned for jump destinations, in a pattern that defeats branch prediction.
+"""
 
 
 def _loop(name: str, body: str, before: str = "", reserve: int = 2_000) -> SlowProgram:
-    """The call returns while it has ``reserve`` gas, so that its changes are stored."""
+    """Return a program that repeats ``body``. It stops with ``reserve`` gas left, so that its changes are stored."""
     return SlowProgram(name, assemble(f"{before} again: {body} {reserve} GAS GT @again JUMPI"))
 
 
@@ -114,7 +121,10 @@ def _short() -> Iterator[SlowProgram]:
 
 
 def slow_programs(asset: bytes, bank: bytes, large: Sequence[bytes]) -> list[SlowProgram]:
-    """Each program holds ``asset``. ``bank`` has published a price, and the programs ``large`` have ``LARGE_CODE``."""
+    """Return the slow programs.
+
+    Each holds ``asset``. ``bank`` has published a price, and the programs ``large`` have ``LARGE_CODE``.
+    """
     return [*_arithmetic(), *_memory(), *_host(asset, bank, large), *_short()]
 
 

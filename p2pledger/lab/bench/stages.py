@@ -50,7 +50,7 @@ Breakdown = dict[str, dict[str, float]]
 
 @dataclass(slots=True)
 class _Record:
-    """``sent_s`` is the first submission on Trio's clock, and ``node`` the receiver of the last."""
+    """One order's submission. ``sent_s`` is the first on Trio's clock, and ``node`` the receiver of the last."""
 
     sent_s: float | None = None
     node: str = ""

@@ -1,12 +1,12 @@
 """Statistics for a small number of runs: medians, confidence intervals, regression lines and bounds.
 
-Theory. Samples of one run are not independent: a stall makes a thousand of them late at once. So whatever is uncertain
-is estimated from *whole runs*: the bootstrap (Efron 1979) draws runs, not samples. The slope of a backlog over time is
-bounded by drawing blocks of neighbouring points (the moving-block bootstrap, Kuensch 1989), for the same reason. A line
-through a cloud of times is fitted by quantile regression (Koenker and Bassett 1978), since means of times follow their
-worst outlier. How often something fails that never failed in n trials is bounded exactly (Clopper and Pearson 1934).
+The samples of one run are not independent: one stall delays a thousand of them. So the bootstrap (Efron 1979) resamples
+*whole runs*. For the same reason, the slope of a backlog is bounded by resampling blocks of neighbouring points (the
+moving-block bootstrap, Kuensch 1989). Lines are fitted by quantile regression (Koenker and Bassett 1978), since
+outliers dominate the mean of latencies. A failure rate gets an exact bound, even if none of n trials failed (Clopper
+and Pearson 1934).
 
-All draws come from a seed: the same data give the same figures.
+All resampling is seeded, so the same data give the same figures.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _STEPS: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """An estimate and the interval that holds it with the stated confidence. ``runs`` says from how many."""
+    """An estimate with its confidence interval. ``runs`` is the number of runs behind it."""
 
     value: float
     low: float
@@ -92,8 +92,8 @@ def least_squares(points: Sequence[tuple[float, float]]) -> Line:
 def slope_bound(
     points: Sequence[tuple[float, float]], *, seed: int, confidence: float = 0.95, draws: int = 400
 ) -> Interval:
-    """The slope of a series in the order of time, and the interval in which it lies; ``high`` is the upper bound at
-    half of what the interval leaves out, so pass 0.9 for the bound at 95 %.
+    """Return the slope of a time series, with a two-sided confidence interval. For a one-sided 95 % bound in ``high``,
+    pass 0.9.
 
     The residuals are resampled in blocks of neighbours, whose length is the cube root of the number of points.
     """
@@ -117,10 +117,10 @@ def slope_bound(
 
 
 def quantile_line(points: Sequence[tuple[float, float]], quantile: float = 0.5) -> Line:
-    """The line with the least sum of residuals, those above it weighing ``quantile``, those below ``1 - quantile``.
+    """Fit a line by quantile regression: residuals above it weigh ``quantile``, and those below ``1 - quantile``.
 
-    For a given slope the best intercept is that quantile of ``y - slope * x``, and the loss is convex in the slope:
-    a search by thirds finds it. InvalidInput with fewer than two different x.
+    For a given slope, the best intercept is that quantile of ``y - slope * x``. The loss is convex in the slope, so a
+    ternary search finds it. Raises InvalidInput with fewer than two different x.
     """
     if len({x for x, _ in points}) < 2:
         raise InvalidInput("fitting a line needs two different sizes", code="no_samples")

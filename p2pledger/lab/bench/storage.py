@@ -1,12 +1,11 @@
 """Measures the disk use per settled trade, and a node's restart time: ``p2pledger bench storage``.
 
-Trades are settled by a cluster of real processes with its data in a folder; then all nodes are stopped, the files of
-one of them are weighed, and the nodes are started again from what is on the disk: they check it, replay what is newer
-than the newest snapshot, and must come to the same root. Bytes are those of the files as the system counts their
-blocks, so what a database keeps in reserve is in them.
+A cluster of real processes settles the trades. All nodes are then stopped, one node's files are measured, and the nodes
+restart from disk. They verify their data, replay the blocks after the newest snapshot, and must reach the same root.
+Sizes count allocated disk blocks, so they include a database's free pages.
 
-That node is an archive. Under simplex it then writes snapshots, is pruned as far as it can be, is weighed again, and
-has to come back once more. A light client checks its newest header from the genesis on.
+The measured node is an archive. Under simplex it then writes snapshots, is pruned as far as possible, is measured
+again, and must restart once more. A light client verifies its newest header from the genesis on.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ _REST_S: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class StoragePlan:
-    """What to settle, and by whom."""
+    """The plan of a storage run: the trades, and the cluster that settles them."""
 
     trades: int = 20_000
     workload: str = "dvp"
@@ -58,7 +57,7 @@ class StoragePlan:
     parameters: dict[str, int] = field(default_factory=dict, hash=False)
 
     def check(self) -> StoragePlan:
-        """InvalidInput where it cannot be run."""
+        """Return the plan if it can be run. Raises InvalidInput."""
         if self.trades < 1 or self.validators < 1:
             raise InvalidInput("at least one trade and one validator are required", code="usage")
         validator_names(self.validators)
@@ -92,7 +91,7 @@ class Settings:
 
 
 def measure_storage(settings: Settings, folder: Path, progress: Progress) -> Results:
-    """Runs everything and keeps it in the folder."""
+    """Run the whole measurement and store it in the folder."""
     settings.plan.check()
     folder.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(folder)
@@ -122,7 +121,7 @@ def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
 
 
 async def run_storage(plan: StoragePlan, progress: Progress) -> dict[str, Any]:
-    """One run: its figures by name, and what was wrong."""
+    """Make one run, and return its figures by name and its faults."""
     plan.check()
     faults: list[str] = []
     with TemporaryFolder("p2pledger-bench-") as beside:
@@ -219,7 +218,7 @@ async def _agree(cluster: Cluster) -> frozenset[Any]:
 
 
 async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> None:
-    """All trades, a thousand at a time, as fast as they are taken."""
+    """Settle all trades as fast as the nodes accept them, a thousand at a time."""
     source = workload(plan.workload, plan.trades, plan.seed, money_register=BANK)
     desk = OrderDesk(cluster.consortium, plan.seed)
     window = cluster.genesis.parameters.replay_window

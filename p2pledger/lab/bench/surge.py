@@ -30,10 +30,10 @@ __all__ = ["Phase", "Surge", "measure"]
 _VALIDATORS: Final = 4
 _FACTOR: Final = 4
 _INTERVAL_MS: Final = 200
-"""Blocks come no sooner, so that their capacity binds before the machine does."""
+"""The minimum block interval. It makes block capacity the bottleneck, rather than the machine."""
 _TRADE_BYTES: Final = 457
 _OVERLOAD: Final = 1.3
-"""What is offered, as a multiple of what the first blocks can hold."""
+"""The offered load, as a multiple of the initial block capacity."""
 _VOTE_AT: Final = 0.2
 """The share of the run after which the proposal is made."""
 _PATIENCE_S: Final = 120.0
@@ -41,7 +41,11 @@ _PATIENCE_S: Final = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """``queue``: trades that were due and not final at its end. ``fullest_block``: the most trades in one block."""
+    """One phase of a surge.
+
+    ``queue`` counts the trades that were due and not final at its end. ``fullest_block`` is the most trades in one
+    block.
+    """
 
     what: str
     block_bytes: int
@@ -55,7 +59,7 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class Surge:
-    """``vote_s``: from the proposal until the new capacity was in force."""
+    """The result of a surge. ``vote_s`` runs from the proposal until the new capacity was in force."""
 
     offered_per_s: float
     submitted: int
@@ -65,7 +69,7 @@ class Surge:
 
 
 async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], vote_at: float = _VOTE_AT) -> Surge:
-    """Runs it on a new cluster. Phases for which the load ended too early are left out."""
+    """Run a surge on a new cluster. Phases for which the load ended too early are left out."""
     if not 1 <= seconds <= 600:
         raise InvalidInput("a surge must last from 1 to 600 seconds", code="usage")
     rate = _OVERLOAD * block_bytes / _TRADE_BYTES * 1_000 / _INTERVAL_MS
@@ -107,7 +111,9 @@ async def measure(block_bytes: int, seconds: float, say: Callable[[str], None], 
 
 
 def _phases(load: Load, last_old: int, block_bytes: int, seconds: float) -> tuple[Phase, ...]:
-    """Before the change; while the larger blocks are at least half full; and until the load ends."""
+    """Return three phases: before the change, while the larger blocks are at least half full, and
+    until the load ends.
+    """
     blocks: dict[int, list[int]] = {}
     for number in sorted(load.latencies_s, key=load.heights.__getitem__):
         blocks.setdefault(load.heights[number], []).append(number)

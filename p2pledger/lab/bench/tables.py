@@ -17,7 +17,7 @@ _DRAWS: Final = 500
 
 
 def histogram_of(run: Mapping[str, Any]) -> Histogram:
-    """The latencies of a run as it was kept."""
+    """Return the latency histogram of a stored run."""
     return Histogram.decode(b64decode(run["latencies"]))
 
 

@@ -16,16 +16,19 @@ _MAX_LAG_US: Final = 3_600_000_000
 _expected_of: Final = attrgetter("order.expected")
 _TITLES: Final = {int(reason): reason.title for reason in Reason}
 _OF_OVERLOAD: Final = frozenset({Reason.BUSY, Reason.NOT_READY, Reason.BLOCK_FULL, Reason.UNKNOWN_TRADING_ORDER})
-"""Refusals of load that is shed, and of the cancellation of an order that was shed."""
+"""The refusals that overload causes: of a shed order, and of the cancellation of a shed order."""
 
 
 def _title(code: int) -> str:
-    """A node of a later release may know more reasons."""
+    """Return the name of a refusal code. A node of a later release may send codes that are unknown here."""
     return _TITLES.get(code) or f"reason_{code}"
 
 
 class Tally:
-    """``latencies`` and ``rejected`` are of the orders that fell due after the warm-up; the rest is of all orders."""
+    """A run's running totals.
+
+    ``latencies`` and ``rejected`` cover the orders due after the warm-up; the rest covers all orders.
+    """
 
     def __init__(self, warmup_s: float, seconds: float, limit_s: float) -> None:
         self._warmup_s, self._seconds = warmup_s, seconds
@@ -39,17 +42,17 @@ class Tally:
         """Samples of the median of ``recent_s``, with their times."""
         self.ended = self.committed = self.order_bytes = 0
         self.forgotten = 0
-        """Orders after the warm-up that timed out, and that the generator no longer holds."""
+        """The number of orders after the warm-up that timed out, and that the generator no longer holds."""
         self.committed_in_window = 0
         """The orders committed within the window, whenever they fell due."""
         self.on_wait: Callable[[float, float], None] | None = None
-        """Told when each committed order fell due, and when it ended."""
+        """A callback with each committed order's due time and end time."""
         self.kinds: defaultdict[str, Histogram] = defaultdict(lambda: Histogram(self.latencies.limit_us))
         """``latencies`` by kind of business."""
         self.refused_as_expected = 0
-        """These count as committed."""
+        """The number of expected refusals. They count as committed."""
         self.surprises: Counter[str] = Counter()
-        """Outcomes that a kind of business must not have, in words."""
+        """The counts of unexpected outcomes, by description."""
 
     def _by_kind(self, ended: Ended) -> Ended:
         """Compare each outcome with the expected one. Return the outcomes with code 0 for each expected refusal."""

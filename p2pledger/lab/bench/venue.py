@@ -27,7 +27,7 @@ WITHIN_S: Final = 300.0
 
 
 class VenueDesk:
-    """Signs for the venue, in a world that is open already."""
+    """Signs for the venue, in an opened world."""
 
     def __init__(self, cluster: Cluster, world: World, valid_until: int) -> None:
         self._cluster, self._world, self._valid_until = cluster, world, valid_until

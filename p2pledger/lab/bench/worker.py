@@ -1,7 +1,7 @@
 """One run in a process of its own: ``python -m p2pledger.lab.bench.worker``, plan in, run out.
 
-Repetitions that share a process share its memory, its caches and its garbage: they are not repetitions. So each run
-gets a fresh one. The plan comes as one JSON object on stdin; on stdout go lines of JSON, each with one key:
+Runs in one process would share its memory, caches and garbage, and not be independent. So each run gets a fresh one.
+The plan comes as one JSON object on stdin; on stdout go lines of JSON, each with one key:
 
     {"say": sentence}   {"show": [elapsed_s, expected_s, done]}   {"run": {...}}   {"error": {code, what, ...}}
 """
@@ -39,7 +39,7 @@ class _Told:
 
 
 def main() -> int:
-    """Exit code 0 with a run, 1 with an error that has been told, 130 after an interruption, at any moment."""
+    """Return the exit code: 0 after a run, 1 after a reported error, 130 after an interruption at any point."""
     try:
         # Importing takes longer than many an interruption waits.
         _run(json.load(sys.stdin))

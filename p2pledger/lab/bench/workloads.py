@@ -1,4 +1,4 @@
-"""What is measured, by name: the trades that fall due, and the world in which they can be made.
+"""The named workloads: each has its trades, and the world (members, assets, holdings) that they need.
 
     dvp            delivery versus payment between 16 brokers in 20 securities: two legs, two signatures
     transfers      one leg, one signature
@@ -140,7 +140,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
 
 
 def _from_file(path: Path, count: int) -> TradeSource:
-    """The first ``count`` trades of a file; InvalidInput names the line of anything that is no trade."""
+    """Read the first ``count`` trades of a file. Raises InvalidInput with the line of any invalid one."""
     try:
         text = text_of(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:
@@ -154,7 +154,7 @@ def _from_file(path: Path, count: int) -> TradeSource:
 
 
 def _source_of(trades: Sequence[Trade], where: str) -> TradeSource:
-    """Trades with a world that has all that is in them."""
+    """Return these trades with a world that has all their parties and assets."""
     registers: dict[str, set[str]] = {}
     for asset in {asset for trade in trades for asset in (trade.source, trade.target)}:
         isin, _, register = asset.partition("@")
@@ -189,7 +189,7 @@ def _judged(name: str, trades: Iterable[Trade]) -> Iterator[Trade]:
 
 
 def _fault_of(trade: Trade) -> tuple[str, str] | None:
-    """Why a trade cannot be made, and what to do."""
+    """Return why a trade is invalid, and a hint; None if it is valid."""
     for asset in (trade.source, trade.target):
         if not isin_is_valid(asset.partition("@")[0]):
             return f"{asset!r} does not begin with a valid ISIN", ""

@@ -114,7 +114,7 @@ class _Reader:
         return row
 
     def _cancel(self, line: Line) -> Row:
-        """An order that no row has entered is left to the ledger, which refuses it by name."""
+        """Parse a cancellation. An order that no row has entered is left to the ledger, which refuses it by name."""
         entered = self._entered.get(line.cells["order"])
         if entered and line.cells["side"] and self._choice(line, "side", _SIDES) is not entered.side:
             raise self._fault(line, "side", f"but row {entered.number} has entered the order on the other side")

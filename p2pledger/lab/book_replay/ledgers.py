@@ -74,7 +74,10 @@ class ReplayLedger(Protocol):
 
 
 class LocalLedger:
-    """Each transaction gets a batch and a block of its own, and is checked and executed as by a node."""
+    """A ledger in this process.
+
+    Each transaction gets its own batch and block, and is validated and executed as by a node.
+    """
 
     def __init__(self, security_decimals: int) -> None:
         consortium = Consortium.make(1, seed=0, brokers=0, members=_MEMBERS)
@@ -138,7 +141,7 @@ class LocalLedger:
 
 
 class ClusterLedger:
-    """Each transaction is final before the next is sent, since only that fixes their sequence."""
+    """A ledger on a cluster. Each transaction is final before the next is sent, since only that fixes their order."""
 
     def __init__(self, cluster: Cluster, ledger: Ledger) -> None:
         self._cluster, self._ledger, self._client = cluster, ledger, ledger.client

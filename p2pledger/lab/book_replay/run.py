@@ -59,7 +59,7 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class Trade:
-    """``row`` has caused it: the incoming order, or the end of a call."""
+    """A trade of the replay. ``row`` is its cause: the incoming order, or the end of a call."""
 
     row: int
     buy_order: str
@@ -81,7 +81,10 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Replayed:
-    """``books``: the book after the rows that were asked for. ``findings`` is empty if the accounts balance."""
+    """The result of a replay.
+
+    ``books`` has the book after each requested row. ``findings`` is empty if the accounts balance.
+    """
 
     trades: tuple[Trade, ...]
     refused: tuple[Objection, ...]
@@ -185,7 +188,10 @@ class _Sender:
         return books
 
     def _next_rows(self, done: int, size: int, stops: set[int]) -> Sequence[Row]:
-        """A fill-or-kill order comes first, since earlier rows could use up the matches of its block every time."""
+        """Return the rows of the next transaction.
+
+        A fill-or-kill order must be its first, since earlier rows could always use up the block's matches.
+        """
         rows = self._rows[done : done + size]
         for count in range(1, len(rows)):
             before = rows[count - 1]

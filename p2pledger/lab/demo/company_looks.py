@@ -32,4 +32,4 @@ COMPANY_LOOKS: Final[Mapping[str, Callable[[Client, bytes], Awaitable[dict[str, 
     **{name: partial(_viewed, view) for name, view in VIEW_LOOKS.items()},
     "cap_table": _cap_table,
 }
-"""Each takes the one identifier or account that its look names."""
+"""The company queries by name. Each takes the one identifier or account that its ``look`` step names."""

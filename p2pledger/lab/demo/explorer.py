@@ -14,7 +14,7 @@ __all__ = ["explored"]
 
 @asynccontextmanager
 async def explored(cluster: Cluster, view: View, *, is_wanted: bool) -> AsyncIterator[None]:
-    """Serves the explorer meanwhile, and says its address."""
+    """Serve the explorer during the ``with`` block, and show its address."""
     async with explorer_beside(cluster.directory, is_wanted=is_wanted) as address:
         if address:
             view.say(f"{EXPLORER}{address}")

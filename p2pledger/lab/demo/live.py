@@ -1,4 +1,4 @@
-"""What is shown while the demonstration runs: a live view on a terminal, plain lines elsewhere. Never on stdout."""
+"""The progress display of the demonstration: a live view on a terminal, plain lines elsewhere. It never uses stdout."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def _finality_text(snapshot: Snapshot) -> str:
 
 
 class View(Protocol):
-    """Where progress goes."""
+    """The interface of a progress display."""
 
     def say(self, sentence: str) -> None: ...
     def show(self, snapshot: Snapshot) -> None: ...
@@ -144,9 +144,9 @@ class LiveView:
 
 
 def view_for(file: TextIO | None = None) -> View:
-    """A live view where a terminal can show it, else lines; on stderr if no file is given.
+    """Return a live view if the terminal supports it, else plain lines. The default file is stderr.
 
-    NO_COLOR does not forbid a live view, TERM=dumb does.
+    TERM=dumb disables the live view; NO_COLOR does not.
     """
     file = file or sys.stderr
     if file.isatty() and os.environ.get("TERM", "") not in ("", "dumb"):

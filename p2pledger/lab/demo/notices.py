@@ -1,7 +1,7 @@
 """Records the status updates that clients get for their trades, and checks their consistency.
 
-Until a trade is final its client may hear *pending* and *reverted* any number of times. Then it hears *settled*, from
-each session that sent the trade exactly once, always with the same outcome, and after that nothing more.
+Until a trade is final, its client may get *pending* and *reverted* any number of times. Then each session that sent the
+trade gets *settled* exactly once, with the same outcome, and nothing after that.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ class Notices:
 
     def __init__(self) -> None:
         self.reverted: set[bytes] = set()
-        """Trades that fell out of the chain of some node at least once after their client had been told *pending*."""
+        """The trades that were reported *pending*, and then dropped out of some node's chain at least once."""
         self.findings: list[str] = []
         self._settled: dict[bytes, tuple[int, int]] = {}
         self._by_session: set[tuple[int, bytes]] = set()
 
     def heard(self, session: int, news: News) -> None:
-        """A session was told something about one of its trades."""
+        """Record a status update that a session got for one of its trades."""
         outcome = news.outcome
         if news.status is None:
             self.settled(session, outcome.id, outcome.height, outcome.code)

@@ -1,9 +1,8 @@
-"""A partition: the nodes are cut into two halves that hear nothing of each other, and later become one network again.
+"""Partitions the nodes into two halves, and later heals the network.
 
-Nothing is stopped and nothing is simulated: every node ends its sessions with the other half and refuses new ones.
-Where a quorum has to vote (simplex), both halves halt. Where one may always build (pow, pos, dpos, poa), each half
-goes on with a chain of its own; when they meet again one chain wins by the rule of the engine, and what stood only on
-the other one goes back to *pending* and is applied again.
+The partition is real: every node ends its sessions with the other half and refuses new ones. Under simplex both halves
+halt, for lack of a quorum. Under pow, pos, dpos and poa, each half builds its own chain. After healing, the engine's
+fork choice picks one, and trades that were only on the other go back to *pending* and are applied again.
 """
 
 from __future__ import annotations
@@ -26,8 +25,9 @@ _LAST_WORDS_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Half:
-    """One half: the height of its chain before the cut and at its end, the final one a second after its beginning and
-    at its end, and whether that chain was kept."""
+    """One half of a partition: its chain's height before and at the end of the cut, its final height one second into
+    the cut and at its end, and whether its chain was kept.
+    """
 
     nodes: tuple[str, ...]
     height_before: int
@@ -39,14 +39,14 @@ class Half:
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """How a partition went."""
+    """The result of a partition."""
 
     seconds: float
     halves: tuple[Half, Half]
     forked: bool
     """Whether the halves had different chains when they met."""
     met_after_s: float
-    """From the end of the cut to one head everywhere, or to the end of patience."""
+    """The seconds from the end of the cut until all nodes had one head, or until the timeout."""
     depth: int
     """The number of blocks that the losing half abandoned; 0 if none."""
     reason: str
@@ -105,7 +105,7 @@ async def cut_and_heal(cluster: Cluster, seconds: float, view: View) -> Partitio
 
 
 def _may_leave(cluster: Cluster) -> bool:
-    """Under simplex nobody ever leaves a chain: at most one can grow."""
+    """Return whether a node may abandon a chain. Under simplex it cannot, since at most one chain can grow."""
     return cluster.genesis.engine != "simplex"
 
 

@@ -1,11 +1,10 @@
-"""Plays a scenario on a cluster of processes, and says of each step whether the ledger answered as expected.
+"""Plays a scenario on a cluster of processes, and reports for each step whether the ledger answered as expected.
 
-Steps are done strictly one after the other: a transaction is final before the next step begins, so each is validated
-against the state after the previous step. Members send from different nodes; what is looked at is read from a node that
-has reached the height of the last step. At the end the nodes must stand alike and the books must add up, by the
-ledger's own check and by a recount of its rows that shares no code with it.
+Steps run strictly in sequence: a transaction is final before the next step begins. Members send through different
+nodes, and a query reads from a node that has reached the last step's height. At the end all nodes must agree, and the
+books must balance, both by the ledger's own check and by an independent recount of its rows.
 
-A refusal that is expected is a step that went well. What could not be run at all is a P2PLedgerError.
+An expected refusal counts as a success. A scenario that cannot be run at all raises P2PLedgerError.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ _ADVANCED: Final = "advanced"
 
 @dataclass(frozen=True, slots=True)
 class StepReport:
-    """One step as it was expected and as it came. ``code`` is that of the receipt; 0 for a look."""
+    """One step's expected and actual outcome. ``code`` is that of the receipt; 0 for a query."""
 
     number: int
     title: str
@@ -133,7 +132,7 @@ class PlayReport:
 
 
 def operation_fields() -> dict[str, list[tuple[str, bool]]]:
-    """The operations that a step may name -> (field, whether it may be left out)."""
+    """Return, for each operation that a step may name, its fields as (name, whether it is optional)."""
     known = {}
     for name, kind in NAMES.items():
         defaults = {item.name for item in fields(kind) if item.default is not MISSING}
@@ -143,7 +142,10 @@ def operation_fields() -> dict[str, list[tuple[str, bool]]]:
 
 
 def _may_be_absent(item: Field) -> bool:
-    """As in ``forms_text``: salts are drawn, what is optional is absent, what may be empty is empty."""
+    """Return whether a field may be left out.
+
+    As in ``forms_text``, that holds for salts, optional fields and those that may be empty.
+    """
     if isinstance(item, Salt) or getattr(item, "optional", False):
         return True
     return isinstance(item, Text | ListOf | Blob) and item.least == 0
@@ -333,7 +335,7 @@ class _Player:
         raise InvalidInput(f"there is no account {name!r}", hint=suggestion(name, known), code="unknown_account")
 
     def _save(self, call: Call, operation: Operation) -> None:
-        """Keeps what later steps may refer to."""
+        """Save the identifiers that later steps may refer to."""
         if isinstance(operation, Instruct | AddLegs):
             if isinstance(operation, Instruct):
                 identifier, digest = operation.id, operation.digest
@@ -370,7 +372,7 @@ class _Player:
 
     @property
     def _now_ms(self) -> int:
-        """As the nodes' clocks have it."""
+        """Return the present time by the nodes' clocks."""
         return time.time_ns() // 1_000_000 + self.ahead_ms
 
     async def _advance(self, advance: Advance) -> tuple[str, str, int, bool, str, str]:
@@ -563,7 +565,7 @@ def _told(values: Mapping[str, str]) -> str:
 
 
 def _alike(found: str, wanted: str) -> bool:
-    """Equal, as texts or as decimal numbers: 5 and 5.00, 1,000 and 1000."""
+    """Return whether two values are equal as texts or as decimal numbers, such as 5 and 5.00, or 1,000 and 1000."""
     return found == wanted or _number(found) == _number(wanted) != ""
 
 

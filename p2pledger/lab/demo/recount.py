@@ -25,7 +25,7 @@ _FLOWS: Final = 36
 
 
 async def recount(client: Client) -> tuple[int, list[str]]:
-    """The height of the state that was counted, and what does not add up, in sentences."""
+    """Recount the books. Return the height of the state, and a sentence for each discrepancy."""
     height, tables = await table_rows(client, (_ASSETS, _HOLDINGS, _LOCKS, _ENCUMBRANCES, _FLOWS))
 
     def fields(row: bytes) -> list[Any]:

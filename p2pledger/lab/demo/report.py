@@ -1,4 +1,4 @@
-"""The report of a run: what is printed, what stands in JSON, and the verdict."""
+"""The report of a run: its text, its JSON form and its verdict."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class FinalityMs:
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
-    """What one node used while the load ran, and where it stands. Bytes are those of its sessions."""
+    """One node's resource use during the load, and its position in the chain. Bytes are those of its sessions."""
 
     name: str
     cpu_s: float
@@ -80,7 +80,7 @@ class Report:
     deepest: int = 0
     """The number of blocks abandoned in the deepest reorganisation."""
     reverted: int = 0
-    """Trades that were pending in a block that was left, at the node that their client asked."""
+    """The number of trades that were pending in an abandoned block at their client's node."""
     applied_again: int = 0
     """The number of reverted trades that became final later."""
     partition: Partition | None = None

@@ -91,17 +91,17 @@ class Settings:
 
     @property
     def window_s(self) -> float:
-        """How long trades fall due, where they are generated."""
+        """The length of the window for generated trades."""
         return self.seconds if self.limit is None else min(self.seconds, self.limit / self.rate_per_s)
 
     @property
     def cut_s(self) -> float:
-        """How long a partition lasts: long enough for blocks on both sides, also where they come by luck."""
+        """The length of a partition: enough for blocks on both sides, even under a lottery engine."""
         _, engine = chosen(self.profile, self.engine)
         return max(_LEAST_CUT_S * (1.5 if engine in ("pow", "pos") else 1), self.window_s / 3)
 
     def check(self) -> Settings:
-        """InvalidInput where it cannot be run."""
+        """Return the settings if they can be run. Raises InvalidInput."""
         _, engine = chosen(self.profile, self.engine)
         if self.rate_per_s <= 0 or self.seconds <= 0:
             raise InvalidInput("--rate and --seconds must be positive", code="usage")
@@ -121,9 +121,9 @@ class Settings:
         return self
 
     def parameters(self) -> Parameters:
-        """Those of a cluster on this machine.
+        """Return the parameters of a cluster on this machine.
 
-        Where blocks get final by their depth, a partition may last for a quarter of it
+        If blocks become final by depth, a partition may last a quarter of that depth
         (docs/operating/consensus-engines.md).
         """
         profile, engine = chosen(self.profile, self.engine)
@@ -139,7 +139,7 @@ class Settings:
 
 
 def source_of(settings: Settings, brokers: tuple[str, ...]) -> TradeSource:
-    """Where the trades come from. A tape is played to its limit, or as long as the window lasts."""
+    """Return the source of the trades. A tape is played to its limit, or for as long as the window lasts."""
     count = max(1, round(settings.rate_per_s * settings.seconds))
     if settings.tape is not None:
         return tape_source(
@@ -157,7 +157,7 @@ def source_of(settings: Settings, brokers: tuple[str, ...]) -> TradeSource:
 
 
 async def run_demo(settings: Settings, view: View) -> Report:
-    """Runs the demonstration. The report says whether it passed; what could not be run at all is a P2PLedgerError."""
+    """Run the demonstration. The report says whether it passed. Raises P2PLedgerError if it cannot be run at all."""
     settings.check()
     brokers = tuple(f"broker-{i + 1}" for i in range(_BROKERS))
     view.say(f"seed {settings.seed}, {core.description()}")
@@ -249,7 +249,7 @@ class _Run:
 
     @asynccontextmanager
     async def _connect(self, index: int) -> AsyncIterator[Session]:
-        """A gateway's session: it speaks for a broker, at the node of this index."""
+        """Open a gateway's session, as a broker, with the node of this index."""
         brokers = self.source.world.brokers
         async with self._client(index, brokers[index % len(brokers)]) as client:
             if self.engine == "simplex":  # nothing is ever told before the end
@@ -321,7 +321,7 @@ class _Run:
         self.restarted.set()
 
     async def _watch(self, expected_s: float, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Shows how things stand, four times a second at most."""
+        """Update the display, at most four times a second."""
         task_status.started()
         told_before, moment = 0, trio.current_time()
         cpu: dict[str, float] = {}
@@ -374,7 +374,7 @@ class _Run:
                 moment = now
 
     async def _poll(self, index: int, name: str, heights: dict[str, int], mempools: dict[str, int]) -> None:
-        """Asks one node how it stands, as long as it can be reached."""
+        """Poll one node's height and mempool, for as long as it is reachable."""
         while True:
             try:
                 async with self._client(index) as client:
@@ -522,7 +522,7 @@ class _Run:
         ]
 
     async def _lost(self, client: Client) -> list[str]:
-        """Trades that a client was told are final, and that this node does not know, or knows otherwise."""
+        """Return the trades that were reported final, but are unknown to this node or have another outcome there."""
         lost = []
         for at in range(0, len(self.told), LOOKUPS_AT_ONCE):
             part = self.told[at : at + LOOKUPS_AT_ONCE]

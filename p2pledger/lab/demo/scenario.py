@@ -150,14 +150,14 @@ class Look:
 
 @dataclass(frozen=True, slots=True)
 class Advance:
-    """The clocks of all nodes go ahead by so much, at once."""
+    """A step that sets the clocks of all nodes ahead at once."""
 
     by_ms: int
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """``chapter`` stands before the first step of a part."""
+    """One step of a scenario. ``chapter`` is the heading before the first step of a part."""
 
     number: int
     title: str
@@ -179,7 +179,7 @@ class Scenario:
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """When the run began. Calendars and days are counted from there, so that a run is the same on every day."""
+    """The start time of a run. Calendars and days count from it, so that a run is the same on every day."""
 
     began_ms: int
 
@@ -206,7 +206,7 @@ _WORDS: Final = ("noon", "now", "today", "weekday")
 
 
 def expanded(text: str, saved: Mapping[str, str], clock: Clock, now_ms: int, seed: int) -> str:
-    """The text with its expressions replaced. InvalidInput, with a suggestion, for one that means nothing."""
+    """Return the text with its expressions replaced. Raises InvalidInput, with a suggestion, for an unknown one."""
 
     def replaced(match: re.Match[str]) -> str:
         inner = match.group(1).strip()
@@ -240,7 +240,7 @@ def expanded(text: str, saved: Mapping[str, str], clock: Clock, now_ms: int, see
 
 
 def names_in(text: str) -> list[str]:
-    """The saved identifiers that a text wants. InvalidInput for expressions that can never mean anything."""
+    """Return the saved identifiers that a text refers to. Raises InvalidInput for a malformed expression."""
     clock, wanted = Clock(0), []
     for inner in (match.group(1).strip() for match in _EXPRESSION.finditer(text)):
         if _SAVED.fullmatch(inner) and inner not in _WORDS:
@@ -284,9 +284,9 @@ def find_scenario(name: str) -> Path:
 
 
 def read_scenario(path: Path, operations: Mapping[str, Iterable[tuple[str, bool]]]) -> Scenario:
-    """The scenario of a file. ``operations``: the names of all operations -> (name of a field, whether it may lack).
+    """Read a scenario file. ``operations`` maps each operation to its fields, as (name, whether it is optional).
 
-    InvalidInput that names the step, and the nearest name where one is not known.
+    Raises InvalidInput, which names the step and suggests the nearest name for an unknown one.
     """
     content = read_input(path)
     data = toml_of(text_of(content, str(path), code="no_file"), str(path), "the scenario", code="bad_scenario")

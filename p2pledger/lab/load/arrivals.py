@@ -1,8 +1,8 @@
-"""When things fall due: open-loop arrivals, from a seed, whatever the system under test does.
+"""Seeded open-loop arrival times, which do not depend on the system under test.
 
-Theory. A generator that waits for an answer before it sends again measures itself: while the system stalls, it sends
-nothing, and the stall is seen once instead of by everybody who would have come (*coordinated omission*). Here the
-moments are fixed beforehand; latency counts from them.
+A generator that waits for each answer sends nothing while the system stalls. It then counts the stall once, instead of
+once for every request that was due (*coordinated omission*). Here the arrival times are fixed in advance, and latency
+counts from them.
 
     fixed:R            every 1/R seconds
     poisson:R          independent users: exponential gaps with mean 1/R
@@ -51,7 +51,7 @@ class Arrivals:
 
     @classmethod
     def parse(cls, text: str) -> Arrivals:
-        """As in the list above; a bare number is ``fixed``. InvalidInput for anything else."""
+        """Parse a pattern of the module's list; a bare number is ``fixed``. Raises InvalidInput for anything else."""
         kind, colon, rest = text.partition(":")
         if not colon:
             kind, rest = "fixed", text
@@ -74,7 +74,7 @@ class Arrivals:
         return f"{self.kind}:{self.first:g}{second}"
 
     def due_s(self, seconds: float, seed: int) -> Iterator[float]:
-        """The moments in seconds, ascending, from 0 up to and without ``seconds``."""
+        """Yield the arrival times in seconds, ascending, from 0 to just below ``seconds``."""
         if self.kind != "trace":
             mean_per_s = (self.first + self.second) / 2 if self.kind == "ramp" else self.first
             require_room(max(mean_per_s * seconds, self.second if self.kind == "burst" else 0))

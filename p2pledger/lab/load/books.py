@@ -1,9 +1,9 @@
-"""Bookkeeping of its own, which shares no code with the ledger.
+"""Independent books, which share no code with the ledger.
 
-It knows what was issued before the first trade, hears which trades became final, and applies those. At the end the
-holdings that it arrives at are compared with those of a node, account by account, and with the node's supply: in each
-register, what was issued and what crossed into it, less what crossed out of it, is what is held. Units of an ISIN are
-also added up over all registers: moving a bond between depositories must neither make nor lose any.
+They start from the opening issues, and apply each trade that becomes final. At the end their holdings are compared with
+a node's, account by account. They are also compared with the node's supply: each register must hold what was issued,
+plus what crossed into it, less what crossed out. The units of an ISIN are also added over all registers, since moving a
+bond between depositories must not change their total.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Books:
             self.crossed[asset] += change
 
     def settle(self, trade: Trade) -> None:
-        """One trade is final and succeeded."""
+        """Apply a trade that is final and succeeded."""
         self._move(trade, trade.quantity, trade.price)
 
     def reverse(self, trade: Trade) -> None:
@@ -63,7 +63,7 @@ class Books:
         supply: Mapping[str, tuple[int, int, int]],
         holdings: Mapping[tuple[str, str], int],
     ) -> list[str]:
-        """What differs, one sentence each; empty if all agrees.
+        """Return a sentence for each difference from a node's figures.
 
         ``supply``: asset -> (issued, redeemed, held) as a node counts them; ``holdings``: (asset, holder) -> units.
         """

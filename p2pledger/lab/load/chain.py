@@ -1,8 +1,7 @@
 """Queries about the chain after a run: where all nodes agree, who produced its blocks, and its reorganisations.
 
-Simplex and poa rest when nothing is left to do: all nodes come to stand at one height. Under the other engines the
-chain grows on, so no two nodes can be asked at the same height. There all are asked for the final block of the lowest
-height that all have passed; its header says the root of the state before it.
+Simplex and poa stop when idle, so all nodes end at one height. Under the other engines the chain keeps growing. There,
+all nodes are asked for the highest final block that all of them have; its header has the root of the state before it.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ class Standing:
 async def wait_agreement(cluster: Cluster, within_s: float, least_height: int = 0) -> dict[str, Standing]:
     """Wait until all nodes are idle at the same block beyond ``least_height``, and return each node's position.
 
-    After ``within_s`` whatever is known then; a node that cannot be reached is missing.
+    After ``within_s``, return the positions known so far. An unreachable node is left out.
     """
     standings: dict[str, Standing] = {}
     with trio.move_on_after(within_s):
@@ -86,7 +85,7 @@ async def _header(client: Client, height: int) -> Header:
 
 
 async def proposers(client: Client, names: Mapping[bytes, str], first: int, last: int) -> dict[str, int]:
-    """Blocks by the name of who wrote them, of the final heights from ``first`` to ``last``."""
+    """Count the final blocks from height ``first`` to ``last``, by their producer's name."""
     counts: Counter[str] = Counter(dict.fromkeys(names.values(), 0))
     for height in range(first, last + 1):
         proposer = (await _header(client, height)).proposer

@@ -47,7 +47,7 @@ async def open_world(cluster: Cluster, world: World, *, timeout_s: float) -> Non
 
 
 async def look_up(client: Client, orders: Sequence[Order]) -> Sequence[Outcome | None]:
-    """What the ledger remembers of these orders, whoever sent them."""
+    """Return the outcomes of these orders that the ledger still has, whoever sent them."""
     answer = await client.lookup([(order.valid_until, order.id) for order in orders])
     return [
         None if line is None else Outcome(order.id, line.height, line.code)
@@ -56,7 +56,7 @@ async def look_up(client: Client, orders: Sequence[Order]) -> Sequence[Outcome |
 
 
 async def supply_of(client: Client) -> tuple[dict[str, tuple[int, int, int]], list[str]]:
-    """asset -> (issued, redeemed, held), and what the node itself finds wrong."""
+    """Return (issued, redeemed, held) by asset, and the inconsistencies that the node itself reports."""
     answer = await client.supply()
     supply = {asset_text(line.asset): (line.issued, line.redeemed, line.free + line.locked) for line in answer.lines}
     return supply, list(answer.findings)

@@ -58,7 +58,7 @@ _SIGNING_PAUSE_S: Final = 0.005
 _RECONNECT_S: Final = 0.2
 """Pause before a gateway connects again."""
 _LEAD_S: Final = 0.1
-"""Time for which the opening of the window is announced."""
+"""The seconds by which the opening of the window is announced in advance."""
 _MIN_PAUSE_MS: Final = 5
 _USEFUL_SHARE: Final = 2 / 3
 """The share of a client's timeout after which a backlogged order would probably be final too late."""
@@ -83,7 +83,7 @@ _ON_ITS_WAY: Final = frozenset(map(int, (Reason.OK, Reason.ALREADY_PENDING, Reas
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a transaction: at which height, with which code."""
+    """A transaction's outcome: its height and its code."""
 
     id: bytes
     height: int
@@ -91,7 +91,7 @@ class Outcome:
 
 
 class Outcomes(Sequence[Outcome]):
-    """What became of many transactions of one height, in columns: ids of 32 bytes, codes of 4, as a node tells them.
+    """The outcomes of many transactions of one height, in the node's column format: ids of 32 bytes, codes of 4.
 
     As a sequence, it creates each ``Outcome`` on access.
     """
@@ -119,7 +119,10 @@ class Outcomes(Sequence[Outcome]):
 
 
 class Session(Protocol):
-    """What a gateway needs of a client. A lost connection is a P2PLedgerError or trio.BrokenResourceError."""
+    """The client interface that a gateway needs.
+
+    A lost connection raises P2PLedgerError or trio.BrokenResourceError.
+    """
 
     async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
         """One code per transaction, and after how many milliseconds to retry those that are busy."""
@@ -134,7 +137,7 @@ Connect = Callable[[int], AbstractAsyncContextManager[Session]]
 
 @dataclass(frozen=True, slots=True)
 class LoadResult:
-    """How the window went. Latencies in seconds, of committed trades, unsorted."""
+    """The result of the window. Latencies are of committed trades, in seconds, unsorted."""
 
     submitted: int
     committed: int
@@ -144,13 +147,13 @@ class LoadResult:
     latencies_s: list[float]
     window_s: float
     last_final_s: float
-    """From the opening of the window to the last outcome."""
+    """The seconds from the opening of the window to the last outcome."""
     lags_s: list[float]
     """For each message, how late the generator sent its first trade."""
 
     @property
     def send_lag_s(self) -> float:
-        """The longest of them."""
+        """The longest of ``lags_s``."""
         return max(self.lags_s, default=0.0)
 
 
@@ -172,7 +175,7 @@ class Flight:
     gateway: _Gateway | None = None
     is_given_up: bool = False
     window: SendWindow | None = None
-    """The window in which it counts until its next outcome, after a full block."""
+    """The send window in which the order counts until its next outcome, after a full block."""
 
 
 class Ended(NamedTuple):
@@ -190,7 +193,7 @@ class _Backlog:
     def __init__(self, window: SendWindow) -> None:
         self.window = window
         self.numbers: list[int] = []
-        """A heap."""
+        """The order numbers, as a heap."""
         self.is_filled = trio.Event()
         self.sheds = False
         """Whether the node has lacked capacity, so that orders that would be too late make way for younger ones."""
@@ -209,7 +212,7 @@ class _Gateway:
         self.index = index
         self.node = home
         self.send: Callable[[Sequence[int]], None] | None = None
-        """None while there is no session. The next session begins with all its orders that have not ended."""
+        """Sends orders by number; None while there is no session. A new session first resends all unfinished orders."""
         self.begin_session()
 
     def begin_session(self) -> None:
@@ -218,13 +221,13 @@ class _Gateway:
 
 
 class Generator:
-    """Sends ``count`` orders through ``gateways`` clients, each when it is due, and follows them to their ends.
+    """Sends ``count`` orders through ``gateways`` clients, each when it is due, and tracks them to their outcomes.
 
-    ``moments``: seconds after the opening of the window, ascending, one for each order; without ``count`` they are
-    read at once. ``slot_s``: what fell due within it travels in one message; it may be changed at any time.
-    ``tries_again``: whether what a node is too busy for, or a block too full, is sent again. ``sleep_until``: how it
-    waits for the next moment. An order is taken from ``orders`` at most ``signed_ahead_s`` before it is due. One that
-    was given up is forgotten after ``remembered_s`` more seconds, and passed to ``on_forgotten``.
+    ``moments`` has each order's due time, ascending, in seconds after the opening of the window; without ``count`` they
+    are all read at once. Orders that fall due within ``slot_s`` share a message; it may be changed at any time. With
+    ``tries_again``, orders that meet a busy node or a full block are sent again. ``sleep_until`` waits for the next due
+    time. An order is taken from ``orders`` at most ``signed_ahead_s`` before it is due. One that was given up is
+    forgotten after ``remembered_s`` more seconds, and passed to ``on_forgotten``.
     """
 
     def __init__(
@@ -264,7 +267,7 @@ class Generator:
         self._by_id: dict[bytes, Flight] = {}
         self.gateways = [_Gateway(i, i % nodes) for i in range(gateways)]
         self.on_ended: Callable[[Ended], None] = lambda ended: None
-        """Told of each order once, in groups: the generator shares its processors with the nodes that it measures."""
+        """A callback for ended orders. It gets each once, in groups, to save processor time that the nodes need."""
         self.on_forgotten: Callable[[Flight], None] = lambda flight: None
         self.on_lag: Callable[[float], None] = lambda lag_s: None
         """Called for each message, with the seconds by which its first order left late."""
@@ -274,7 +277,7 @@ class Generator:
         self.sent = 0
         self.pending = count
         self.opened = trio.Event()
-        """The window is open: ``started_s`` is known."""
+        """Set when the window opens and ``started_s`` is known."""
         self.all_ended = trio.Event()
         self._closing = False
         self._begin_records()
@@ -404,7 +407,7 @@ class Generator:
     # --- outcomes ---------------------------------------------------------------------------------------------------
 
     def seen_final(self, outcome: Outcome) -> None:
-        """A client has seen that a trade is final. Seeing it again changes nothing."""
+        """Record that a client has seen a trade final. A repetition changes nothing."""
         self._seen((outcome.id,), (outcome.code,), outcome.height)
 
     def _seen_all(self, outcomes: Outcomes) -> None:
@@ -530,7 +533,7 @@ class Generator:
         gateway.unadmitted.window.leave(len(given), accepted=accepted, refused=len(again), pause_ms=pause_ms)
 
     def _refused(self, numbers: Sequence[int], codes: Sequence[int]) -> list[int]:
-        """A node did not take all of a submission. Return the orders to send again, and end the rejected ones."""
+        """Handle a partly refused submission: end the rejected orders, and return those to send again."""
         again = []
         refused: dict[int, int] = {}  # An order that was deferred twice can stand twice in one submission.
         for number, code in zip(numbers, codes, strict=True):
@@ -607,7 +610,7 @@ class Load(Generator):
 
     @property
     def window_s(self) -> float:
-        """From the first moment to the one at which another order would fall due, at the rate of those that did."""
+        """The length of the window: from the first due time to that of one more order at the same rate."""
         return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
 
     def due_s(self, number: int) -> float:

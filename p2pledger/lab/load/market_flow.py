@@ -52,7 +52,7 @@ _REPO_RATE: Final = read_rate("2%")
 
 @dataclass(frozen=True, slots=True)
 class Investor:
-    """``security`` is the asset that it holds at the start."""
+    """An investor. ``security`` is the asset that it holds at the start."""
 
     name: str
     account: bytes

@@ -1,4 +1,4 @@
-"""What is signed for a trade: one transaction with all its legs, by everybody whose holdings it touches."""
+"""Signs trades. Each is one transaction with all its legs, signed by everybody whose holdings it touches."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ class Order:
     valid_until: int
     data: bytes
     more: tuple[Trade, ...] = ()
-    """What it settles beside ``trade``, together with it or not at all."""
+    """The further trades that the transaction settles atomically with ``trade``."""
     kind: str = ""
-    """Its kind of business, in a workload that mixes several."""
+    """The order's kind of business, in a workload that mixes several."""
     expected: int = 0
-    """The code with which it is meant to be refused."""
+    """The code with which the order is meant to be refused."""
 
 
 class OrderDesk:
@@ -88,5 +88,5 @@ class OrderDesk:
         return Order(trade, transaction.id, valid_until, data)
 
     def check(self, order: Order) -> bool:
-        """Whether the bytes say what the order says: for tests."""
+        """Return whether the signed bytes match the order. It is for tests."""
         return SignedTransaction.decode(order.data).id == order.id

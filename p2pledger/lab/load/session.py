@@ -1,4 +1,4 @@
-"""A client as the load generator needs it."""
+"""Adapts a client to the load generator."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["ClientSession"]
 
 
 class ClientSession:
-    """A ``Session`` over a client. ``heard`` gets all news of a stream that also tells what is not final yet."""
+    """A ``Session`` over a client. ``heard`` gets every status update, including provisional ones."""
 
     def __init__(
         self, client: Client, stream: Settlements | Progressions, heard: Callable[[News], None] = lambda news: None

@@ -1,9 +1,9 @@
 """A real tape: one-minute bars of the Deutsche Boerse Public Data Set (Xetra), expanded to single trades.
 
 A bar says how many trades there were, their volume in all, and their lowest and highest price. Each becomes that many
-trades, whose quantities add up exactly to the volume and whose prices lie between lowest and highest. Equal seeds
-give equal trades. A few bars state fewer units than trades; a trade needs a unit, so such a bar gives one trade per
-unit, and how many were left out is counted and said.
+trades, whose quantities add up exactly to the volume and whose prices lie between lowest and highest. Equal seeds give
+equal trades. A few bars state fewer units than trades; a trade needs a unit, so such a bar gives one trade per unit,
+and the omitted trades are counted and reported.
 
 Money is kept to a thousandth of the currency, the tape's own precision, or to a ten-thousandth where a price has four
 decimals: so every price times quantity is exact.
@@ -106,7 +106,7 @@ def _bytes_of(path: Path) -> bytes:
 
 
 def _bar(cells: Mapping[str, str]) -> Bar:
-    """ValueError for a row that is none."""
+    """Parse a row. Raises ValueError if it is not a bar."""
     isin, name, currency, date, time = (cells[column] for column in _TEXTS)
     isin, currency = narrow(isin).upper(), narrow(currency).upper()
     fractions = [cells[column].partition(".")[2] for column in _PRICES]
@@ -188,7 +188,7 @@ def tape_source(
 
 
 def bars_of(folder: Path, limit: int) -> tuple[list[Bar], int]:
-    """As many bars as have ``limit`` trades, and how many of their trades have no unit."""
+    """Return the bars that hold the first ``limit`` trades, and the number of their trades that have no unit."""
     bars: list[Bar] = []
     count = skipped = 0
     for bar in read_bars(folder):

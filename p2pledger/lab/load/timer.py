@@ -1,8 +1,8 @@
 """A timer with sub-millisecond precision.
 
-Trio waits in ``epoll_wait``, whose timeout counts whole milliseconds, rounded up: whoever sleeps until the next trade
-is due wakes half a millisecond late on average. A timer of the kernel that can be read like a file (``timerfd``)
-ends the same wait within some 50 microseconds. Linux only; elsewhere Trio's own sleep has to do.
+Trio waits in ``epoll_wait``, whose timeout is rounded up to whole milliseconds, so a sleep ends half a millisecond late
+on average. A ``timerfd`` ends the same wait within about 50 microseconds. It exists only on Linux; elsewhere Trio's own
+sleep is used.
 """
 
 from __future__ import annotations

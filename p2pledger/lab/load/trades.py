@@ -55,7 +55,7 @@ class Trade:
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """What must be on the ledger before the first trade: assets, and what every broker holds of them."""
+    """The opening state that the trades need: the assets, and every broker's holdings."""
 
     brokers: tuple[str, ...]
     instruments: tuple[Instrument, ...]

@@ -1,12 +1,12 @@
 """The assumptions of each engine, in one table that scenarios obey and docs/operating/consensus-engines.md quotes.
 
-A promise holds as long as its assumptions do. So a campaign draws worlds inside this table, and in them nothing may go
-wrong; ``beyond`` draws worlds outside, and in them the engine may fail, but not silently: two ledgers must end with the
-alarm *finality violated* at somebody honest.
+An engine's guarantees hold only under its assumptions. A campaign draws scenarios within this table, in which nothing
+may go wrong. ``beyond`` draws scenarios outside it. There the engine may fail, but not silently: after a fork, some
+honest node must raise the alarm *finality violated*.
 
-Shares are of the weight that the engine counts: seats (simplex, dpos, poa), hash rate (pow), staked coin-age (pos).
-The interval is how often a block should come: ``slot_ms`` of the genesis, and under pos so many slots as win one block
-on average. ``depth`` is the ``finality_depth`` of the genesis.
+Shares are of the weight that the engine counts: seats (simplex, dpos, poa), hash rate (pow), staked coin-age (pos). The
+interval is the target block time: ``slot_ms`` of the genesis, or under pos the mean time to a winning slot. ``depth``
+is the ``finality_depth`` of the genesis.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ __all__ = ["ASSUMPTIONS", "Assumption"]
 
 @dataclass(frozen=True, slots=True)
 class Assumption:
-    """The worlds in which an engine keeps its promises."""
+    """The conditions under which an engine's guarantees hold."""
 
     engine: str
     share: tuple[int, int]
@@ -68,4 +68,4 @@ ASSUMPTIONS: Final[Mapping[str, Assumption]] = MappingProxyType(
         )
     }
 )
-"""engine -> what it assumes"""
+"""The assumptions by engine."""

@@ -1,7 +1,8 @@
 """Each Byzantine behaviour under each engine, once below and once above the engine's threshold.
 
-All validators weigh the same. The two runs of a behaviour differ only in the number of Byzantine nodes. A partition,
-as long as the engine's assumptions allow, separates the honest nodes and the twins, so that lies get their chance.
+All validators weigh the same. The two runs of a behaviour differ only in the number of Byzantine nodes. A partition, as
+long as the engine's assumptions allow, separates the honest nodes and the twins, so that the attack has a chance to
+succeed.
 """
 
 from __future__ import annotations
@@ -80,7 +81,10 @@ def _judge(run: Run, *, is_above: bool) -> tuple[str, list[Violation]]:
 
 
 def _lost(evidence: Evidence) -> list[Violation]:
-    """Clients stop waiting when a Byzantine node says *final*. Only the honest nodes' chain counts here."""
+    """Return the transactions that never became final on the honest chain.
+
+    A Byzantine node may have told a client otherwise.
+    """
     pages = replay(evidence).pages
     final = {name for page in pages.values() for name, _, _ in page.receipts}
     return [

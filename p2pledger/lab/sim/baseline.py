@@ -76,7 +76,7 @@ VALIDATORS: Final = ("CCDC", "CSDC", "VENUE-A", "VENUE-B")
 BROKERS: Final = tuple(f"broker-{number}" for number in range(1, 9))
 CASH: Final = "CNY@ICBC"
 DAYS: Final = 5
-"""The trades fall into so many business days, from a Monday on."""
+"""The number of business days over which the trades are spread, from a Monday on."""
 
 MODELLED: Final = (
     "Trades: bonds sold into the other depository's market, 09:30 to 16:30 of five business days from a Monday on.",
@@ -185,13 +185,16 @@ Holdings = Mapping[tuple[str, str], int]
 
 @dataclass(frozen=True, slots=True)
 class Before:
-    """What became of the sales by custody transfer. Times are in seconds from trade to settlement, in their order."""
+    """The outcome of the sales by custody transfer.
+
+    Times are in seconds from trade to settlement, in the sales' order.
+    """
 
     times_s: tuple[float, ...]
     failed: int
-    """sales for which the seller had no units, or the buyer no money, when they were wanted"""
+    """The number of sales for which the seller lacked units, or the buyer money, at settlement."""
     most_in_transit: int
-    """units that stood in neither register at one moment, at most"""
+    """The most units that were in neither register at one moment."""
     longest_in_transit_s: int
     holdings: Holdings
     files: int = 0
@@ -202,7 +205,7 @@ class Before:
 
 @dataclass(frozen=True, slots=True)
 class Ledger:
-    """What became of the sales on one ledger. ``findings``: where its books do not add up, or its nodes differ."""
+    """The outcome of the sales on one ledger. ``findings`` lists unbalanced books and disagreements between nodes."""
 
     times_s: tuple[float, ...]
     failed: int
@@ -214,7 +217,7 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True)
 class Baseline:
-    """Both worlds, side by side."""
+    """The outcomes of both ways to settle, side by side."""
 
     sales: int
     seed: int
@@ -228,7 +231,7 @@ class Baseline:
 
     @property
     def times_sooner(self) -> float:
-        """By how much the median time fell."""
+        """The factor by which the median settlement time fell."""
         now_s = percentile(self.ledger.times_s, 0.5)
         return percentile(self.before.times_s, 0.5) / now_s if now_s else 0.0
 
@@ -318,7 +321,7 @@ def custody_transfer(trades: Iterable[Sale], calendar: Calendar | None = None) -
 
 
 class _Members:
-    """Who takes part, their keys, and the orders that they sign."""
+    """The participants, their keys, and the orders that they sign."""
 
     def __init__(self, seed: int, begin_ms: int) -> None:
         names = ("CCDC", "CSDC", "ICBC", *BROKERS)
@@ -348,7 +351,7 @@ class _Members:
         return Order(data, body.id, valid_until, stage, "sale" if stage == 2 else "opening")
 
     def openings(self) -> Iterator[Order]:
-        """Assets; then who holds what of them, and the links between the registers, both ways."""
+        """Yield the set-up: the assets, then the opening holdings and the links between the registers, both ways."""
         cash, bank = asset_id(CASH), account_named("ICBC")
         yield self.order([Define(cash, int(AssetKind.MONEY), 2, bank, "Renminbi")], ["ICBC"], _VALID_HEIGHTS, 0)
         for name in REGISTERS:
@@ -367,7 +370,9 @@ class _Members:
         yield self.order(links, list(REGISTERS), _VALID_HEIGHTS, 1)
 
     def sale(self, sale: Sale, valid_until: int) -> Order:
-        """The bond crosses, goes to the buyer, and the money to the seller, in one transaction."""
+        """Return a sale as one transaction: the bond crosses and goes to the buyer, and the money
+        goes to the seller.
+        """
         seller, buyer = account_named(sale.seller), account_named(sale.buyer)
         source, target = asset_id(f"{sale.isin}@{sale.source}"), asset_id(f"{sale.isin}@{sale.target}")
         operations = (
@@ -465,14 +470,14 @@ class _LedgerRun:
 
 
 def one_ledger(trades: Sequence[Sale], seed: int) -> Ledger:
-    """The same sales on one ledger, each handed in at its own moment."""
+    """Settle the same sales on one ledger, each submitted at its own time."""
     run = _LedgerRun(trades, seed)
     run.live()
     return run.outcome()
 
 
 def compare(seed: int, number: int) -> Baseline:
-    """``number`` sales both ways. InvalidInput where there are none."""
+    """Settle ``number`` sales both ways. Raises InvalidInput if there are none."""
     if number < 1:
         raise InvalidInput("a comparison needs at least one trade", code="usage")
     trades = sales(seed, number)

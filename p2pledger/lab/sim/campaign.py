@@ -1,8 +1,7 @@
 """Runs a campaign of many seeds in several processes.
 
-The processes share nothing. Each is given one seed at a time and answers with what came of it; one that dies in the
-middle (killed, out of memory) is reported with its seed, and another takes its place. Whoever interrupts a campaign
-gets a report of what is done.
+The processes share nothing. Each gets one seed at a time, and returns its result. A process that dies (killed, out of
+memory) is reported with its seed, and replaced. An interrupted campaign reports the finished seeds.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class Orders:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a campaign is."""
+    """A campaign's progress."""
 
     done: int
     total: int
@@ -65,7 +64,7 @@ class Progress:
 
 @dataclass(slots=True)
 class Report:
-    """What a campaign came to. ``violations`` are in the order of their seeds."""
+    """A campaign's result. ``violations`` are in the order of their seeds."""
 
     orders: Orders
     total: int
@@ -100,8 +99,8 @@ def campaign(
 ) -> Report:
     """Simulate all seeds. ``jobs`` 0 means one process for each core.
 
-    ``failed`` is called for each violation as it is found, ``moved`` now and then. ``live`` is what a process does with
-    a seed (for tests; a function of a module).
+    ``failed`` is called for each violation as it is found, ``moved`` now and then. ``live`` is the module-level
+    function that runs a seed; tests replace it.
     """
     began_s = time.monotonic()
     report = Report(orders, len(seeds))

@@ -1,8 +1,8 @@
 """Simulated clients, which submit orders, wait for their finality, and rely on no single node.
 
-A client holds a session with one node. When the session ends, or an order waits for longer than its patience, it goes
-to the next node and hands in again, with the very same bytes, whatever has not come to an end; the ledger makes sure
-that nothing happens twice. An order has come to an end when a node said so: by a final outcome, or by a refusal.
+A client has a session with one node. When the session ends or an order times out, it moves to the next node and
+resubmits the same bytes of every unfinished order. The ledger prevents double execution. An order is finished once a
+node has reported a final outcome or a refusal.
 """
 
 from __future__ import annotations
@@ -45,10 +45,10 @@ class Client:
     chance: random.Random
     ended: Callable[[Order, int], None]
     follows: bool = False
-    """Whether it wants to hear of its orders before they are final."""
+    """Whether the client wants status updates before its orders are final."""
     patience_us: int = _PATIENCE_US
     outcomes: dict[str, int] = field(default_factory=dict)
-    """reason -> number of orders that ended so"""
+    """The number of finished orders by reason."""
     _at: int = 0
     _session: int | None = None
     _is_dialling: bool = False
@@ -63,7 +63,7 @@ class Client:
 
     @property
     def waiting(self) -> list[tuple[bytes, str]]:
-        """(id, where it stands) of the orders that have not come to an end."""
+        """Return (id, status) of the unfinished orders."""
         return [(name, standing.where) for name, standing in self._open.items()]
 
     def hand_in(self, order: Order, *others: Order) -> None:
@@ -97,7 +97,10 @@ class Client:
             self._submit(tuple(standing.order for standing in self._open.values()))
 
     def session_closed(self, session: int) -> None:
-        """``session`` 0: nobody answered. A number not heard of before: it ended while it was being opened."""
+        """Handle a closed session.
+
+        Number 0 means that nobody answered, and an unknown number that it ended while being opened.
+        """
         if session != self._session and not self._is_dialling:
             return
         self.world.trace.record(self.world.now_us, self.name, "closed", session)

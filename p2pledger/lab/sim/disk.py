@@ -105,13 +105,13 @@ class Disk:
         return any(vote.data == data for vote in reversed(self._votes.values()))
 
     def has_seal(self, epoch: int, slot: int, block: bytes) -> bool:
-        """Whether the promise that goes with an own block is durable."""
+        """Whether the seal record of the node's own block is durable."""
         record = self._votes.get((epoch, slot, SEAL_KIND))
         return record is not None and record.block == block
 
     @property
     def may_vote(self) -> bool:
-        """Whether this disk remembers all that its key has promised."""
+        """Whether this disk has every vote and seal that its key has made."""
         return self._may_vote
 
     @property
@@ -143,7 +143,7 @@ class Disk:
         self._syncing, self._waiting = self._waiting, []
 
     def end_sync(self) -> int:
-        """The group is durable; the number of its records."""
+        """Make the group durable, and return its number of records."""
         group, self._syncing = self._syncing, []
         self._apply_chain(group)
         self._apply_votes(group)
@@ -239,7 +239,7 @@ class Disk:
     # Starting again
 
     def recovery(self) -> Recovery | None:
-        """What the disk remembers, by the rules of ``Store.load``; None for a node that never ran."""
+        """Return the recovery data, by the rules of ``Store.load``; None for a node that never ran."""
         if not self._has_run and self._may_vote:
             return None
         final = self._blocks[self._finals[-1]] if self._finals else None

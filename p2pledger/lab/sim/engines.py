@@ -1,4 +1,4 @@
-"""One workload under every engine: the engine decides who writes the blocks, never who holds what.
+"""One workload under every engine: the engine chooses the block producers, and must not affect the holdings.
 
 A seed gives the same trades to five networks that differ only in the engine of their genesis. No trade can fail: every
 broker has more of both assets than it can ever give away. Then the holdings at the end do not depend on the order of
@@ -58,7 +58,7 @@ class Trade:
 
 @dataclass(frozen=True, slots=True)
 class EngineRun:
-    """What became of the workload under one engine. ``root`` is empty where the nodes do not agree on one."""
+    """The workload's result under one engine. ``root`` is empty if the nodes do not agree on one."""
 
     engine: str
     root: str
@@ -81,7 +81,7 @@ def trades(seed: int, number: int) -> Iterator[Trade]:
 
 
 def recount(seed: int, number: int) -> Holdings:
-    """What everybody holds after those trades, by adding up."""
+    """Return the holdings after those trades, by plain addition."""
     held: Counter[tuple[str, str]] = Counter()
     for broker in (f"broker-{index}" for index in range(BROKERS)):
         held[asset_text(BOND), broker], held[asset_text(CASH), broker] = _BOND_UNITS, _CENTS

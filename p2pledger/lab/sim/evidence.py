@@ -1,7 +1,7 @@
 """The observations of a run, as plain numbers and bytes. They are the checkers' only input.
 
 Nothing here interprets anything. Blocks, batches, votes and state rows are the bytes that honest nodes wrote or sent;
-the checkers read them with their own eyes (``p2pledger.lab.sim.checkers``).
+the checkers decode them independently (``p2pledger.lab.sim.checkers``).
 """
 
 from __future__ import annotations
@@ -142,9 +142,9 @@ class StoreContents:
     snapshots: dict[int, bool]
     anchor_height: int
     joined_height: int
-    """The snapshot from which it began, or 0."""
+    """The height of the snapshot from which the node began, or 0."""
     floor_view: int
-    """Votes below it are pruned."""
+    """The view below which votes are pruned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,12 +172,12 @@ class StoreAudit:
 
 @dataclass(slots=True)
 class Evidence:
-    """Everything of one run. ``blocks`` and ``batches`` are what honest nodes stored, by id and digest."""
+    """All observations of one run. ``blocks`` and ``batches`` are those that honest nodes stored, by id and digest."""
 
     seed: int
     genesis: bytes
     honest: dict[bytes, str] = field(default_factory=dict)
-    """node key -> name, of those who are honest"""
+    """The honest nodes' names by node key."""
     finals: list[FinalClaim] = field(default_factory=list)
     roots: list[RootClaim] = field(default_factory=list)
     votes: list[VoteSent] = field(default_factory=list)
@@ -192,11 +192,11 @@ class Evidence:
     states: list[StateRows] = field(default_factory=list)
     queues: dict[str, QueuePeak] = field(default_factory=dict)
     asked: Counter[tuple[str, int, bytes]] = field(default_factory=Counter)
-    """how often each (client, session, transaction) was handed in"""
+    """The number of submissions of each (client, session, transaction)."""
     wanted: list[tuple[str, bytes]] = field(default_factory=list)
-    """(client, transaction) of every order that had to come to an end"""
+    """(client, transaction) of every order that must get an outcome."""
     unsettled: list[tuple[str, bytes, str]] = field(default_factory=list)
-    """(client, transaction, where it stood) of those that did not"""
+    """(client, transaction, last status) of the orders that got none."""
     heights: dict[str, int] = field(default_factory=dict)
     """final height of each honest node when the time for catching up was over"""
     idle_frames: int = 0
@@ -205,7 +205,7 @@ class Evidence:
     idle_timers: int = 0
     idle_s: int = 0
     breaches: list[tuple[str, str, str]] = field(default_factory=list)
-    """(checker, node, sentence): promises whose breach the world itself runs into, such as an exception"""
+    """(checker, node, sentence) of the violations that the simulation itself detects, such as an exception."""
     business: set[bytes] = field(default_factory=set)
     """the transactions of the market business (``p2pledger.lab.sim.business``)"""
     changes: list[BlockChanges] = field(default_factory=list)

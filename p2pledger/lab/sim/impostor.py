@@ -1,7 +1,7 @@
-"""Replayed handshakes: an impostor keeps the hellos that others once sent to it, and shows them to third parties.
+"""Replayed handshakes: an impostor records the hellos that others sent to it, and presents them to third parties.
 
-The world's sessions begin with proved identities, so the proof itself is tried here, with the very handshake that nodes
-use: a hello is signed over the certificates of both ends of one TLS session, and the impostor cannot show the other's.
+Simulated sessions begin with identities already proved, so this module tests the nodes' real handshake. A hello signs
+the certificates of both ends of one TLS session, and the impostor cannot present the other end's.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ class Plant:
 
     name: str
     engines: tuple[str, ...]
-    """Under which engines it means anything; the first is the one to try."""
+    """The engines to which the fault applies; try the first one first."""
     faults: Faults = NO_FAULTS
     smaller_quorum: bool = False
     sends_early: bool = False

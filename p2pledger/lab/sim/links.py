@@ -65,7 +65,7 @@ class Delay:
 
 @dataclass(frozen=True, slots=True)
 class Cut:
-    """``side`` is alone: nothing crosses, or nothing leaves it (``out``), or nothing enters it (``in``)."""
+    """A partition that isolates ``side``: in both directions, only outbound (``out``), or only inbound (``in``)."""
 
     side: frozenset[str]
     direction: str = "both"
@@ -113,7 +113,7 @@ class Weather:
         return Lane(Link(self.topology.shape(place, self.places[target]), uplink, self.chance))
 
     def arrival_us(self, lane: Lane, source: str, target: str, now_us: int, size_bytes: int) -> int:
-        """Take a frame into the queue of a lane; the time at which it arrives."""
+        """Queue a frame in a lane, and return its arrival time."""
         if lane.link is None:
             sending_us, travel_us = self.sending_us(source, target, size_bytes), self.travel_us(source, target)
             return lane.schedule(now_us, size_bytes, sending_us, travel_us)
@@ -189,18 +189,21 @@ class Lane:
     held: deque[bytes] = field(default_factory=deque)
 
     def has_room(self, now_us: int, size_bytes: int, limit_bytes: int) -> bool:
-        """Whether the queue takes a frame; forgets those that have left."""
+        """Return whether the queue has room for a frame, after removing those that have left."""
         while self.queue and self.queue[0][0] <= now_us:
             self.queued_bytes -= self.queue.popleft()[1]
         return self.queued_bytes + size_bytes <= limit_bytes
 
     def schedule(self, now_us: int, size_bytes: int, sending_us: int, travel_us: int) -> int:
-        """Take a frame into the queue; the time at which it arrives."""
+        """Queue a frame, and return its arrival time."""
         self.free_us = max(self.free_us, now_us) + sending_us
         return self.take(size_bytes, self.free_us, self.free_us + travel_us)
 
     def take(self, size_bytes: int, departure_us: int, arrival_us: int) -> int:
-        """Take a frame that leaves at this time; it arrives then, or behind those before it."""
+        """Queue a frame with this departure time.
+
+        Return its arrival time: ``arrival_us``, or later to keep the order.
+        """
         self.queue.append((departure_us, size_bytes))
         self.queued_bytes += size_bytes
         self.arrival_us = max(self.arrival_us, arrival_us)

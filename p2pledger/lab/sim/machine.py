@@ -1,13 +1,13 @@
 """A simulated computer that runs one peer.
 
-A machine does for its peer what the server does, with everything that may go wrong in between:
+A machine plays the server's part for its peer, including its faults:
 
-* ``Persist`` goes to the disk's next group; with an own vote in it, whatever is sent after it waits until that group is
-  durable, and the disk hurries; without one the group may wait for a while;
-* ``Compute`` takes a worker and modelled time. Its work is done at the beginning or at the end of that time, as chance
-  will have it: a server's thread reads its inputs at some moment in between;
+* ``Persist`` goes to the disk's next group; if it has the node's own vote, the sync starts at once and later sends wait
+  for it; otherwise the sync may be delayed;
+* ``Compute`` takes a worker and modelled time. Its work is done at the beginning or at the end of that time, at random:
+  a server's thread reads its inputs at some moment in between;
 * ``SetTimer`` is obeyed at its time, now and then twice;
-* a crash ends the process between two events: nothing in memory survives, on the disk what its promises say.
+* a crash ends the process between two events: memory is lost, and the disk keeps only what it guarantees.
 
 A machine with ``turn_us`` works in turns, like the server's driver. It steps through the events that have gathered,
 runs small jobs inline, looks around, and then commits once, for all votes of the turn. A short commit may block it, so
@@ -85,11 +85,11 @@ _PROPOSAL, _VOTE, _BLOCK = 12, 13, 17
 _EPOCH, _VIEW, _PROPOSER = 2, 3, 7
 """Places in a header."""
 _SEALING = ("pos", "dpos", "poa")
-"""Engines under which a block is a promise not to seal another in its slot."""
+"""The engines under which a producer may seal only one block in a slot."""
 
 
 class PeerLike(Protocol):
-    """What a machine runs: a peer, or a Byzantine wrapper around one."""
+    """The interface of what a machine runs: a peer, or a Byzantine wrapper around one."""
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
 
@@ -167,9 +167,9 @@ class Machine:
     hashes_per_s: int = 1_000
     """The modelled rate at which it searches for proofs of work."""
     sends_early: bool = False
-    """A planted fault: nothing that it sends waits for its disk."""
+    """An injected bug: sends do not wait for the disk."""
     alias: str = ""
-    """The name by which others know it, if that is not its own: the twin of a machine has its key and its name."""
+    """The name by which other nodes know this machine, if not its own. A twin has the original's key and name."""
     disk: Disk = field(default_factory=Disk)
     sync_us: int = 800
     """Mean time of a sync."""
@@ -250,7 +250,7 @@ class Machine:
     # The process
 
     def start(self) -> None:
-        """Run a peer on what the disk remembers."""
+        """Start a peer from the disk's durable records."""
         self.dies_writing = False
         if self.is_up or self.has_halted:
             return
@@ -269,7 +269,7 @@ class Machine:
         self._step(Started())
 
     def crash(self) -> None:
-        """The process dies now (SIGKILL, or the power goes)."""
+        """Kill the process now, as by SIGKILL or a power cut."""
         if not self.is_up:
             return
         fate = self.disk.crash(self._chance)
@@ -278,7 +278,7 @@ class Machine:
         self._vanish()
 
     def leave(self) -> None:
-        """It stops, and never comes back."""
+        """Stop the machine for good."""
         self.crash()
         self.has_halted = True
 
@@ -324,7 +324,7 @@ class Machine:
         self.connections.clear()
 
     def pause(self, duration_us: int) -> None:
-        """The process stands still: events wait (a stopped process, a machine that swaps)."""
+        """Suspend the process, as a stop signal or swapping would. Events wait meanwhile."""
         if self.is_up:
             self._paused_until_us = max(self._paused_until_us, self.world.now_us + duration_us)
             self.world.at(self._paused_until_us, self._drain)
@@ -385,7 +385,7 @@ class Machine:
         self.world.after(self._turns.randrange(self.turn_us), turn)
 
     def _step(self, event: Event, *, more: bool = False, in_turn: bool = False) -> None:
-        """``more``: another event of the same turn follows."""
+        """Pass one event to the peer. ``more`` means that another event of the same turn follows."""
         world, peer = self.world, self.peer
         if peer is None:
             return
@@ -406,7 +406,7 @@ class Machine:
         self._apply(peer, partial(peer.step, event, self.now_ms, more=more), in_turn=in_turn)
 
     def _apply(self, peer: PeerLike, call: Callable[[], list[Effect]], *, in_turn: bool) -> None:
-        """Call the peer and obey it. Within a turn, the commit is left to the turn's end."""
+        """Call the peer and carry out its effects. Within a turn, the commit is left to the turn's end."""
         try:
             effects = call()
         except Exception as error:
@@ -628,7 +628,7 @@ class Machine:
     # Evidence
 
     def _note_mark(self, mark: Mark) -> None:
-        """Frames arrive whole: the first and the last byte of one come at the same time."""
+        """Record a trace mark. Frames arrive whole, so their first and last bytes have the same time."""
         stages = ("first_byte", "complete") if mark.stage is Stage.ARRIVED else (mark.stage,)
         for stage in stages:
             moment = Moment(self.world.now_us, stage, mark.is_block, mark.id, mark.size_bytes, mark.block)
@@ -666,7 +666,7 @@ class Machine:
                 evidence.receipts.append((self.name, height, codes))
 
     def _note_votes(self, payload: bytes) -> None:
-        """Own votes that leave: those of vote messages and of proposals, and seals under blocks."""
+        """Record the node's own outgoing votes: in vote messages, in proposals, and as block seals."""
         is_block = len(payload) > 1 and payload[1] == _BLOCK
         if is_block and self.world.genesis.engine in _SEALING and payload not in self._votes_sent:
             self._votes_sent.add(payload)

@@ -2,10 +2,9 @@
 
 A depository keeps bonds, a bank keeps money, brokers trade. The first orders define both assets and issue them to the
 brokers; each stage waits until the one before is final. Then come transfers, trades, locks, redemptions and new
-accounts, mixed with what goes wrong in life: overdrafts, missing signatures, expired orders, orders for another
-network, broken signatures, garbage, and the same order handed in twice or at two nodes. Where there is native money,
-members pay and stake it besides. Standing offers, where a world has some, are taken by nobody: they expire, which is
-work that the ledger does by itself.
+accounts, mixed with typical faults: overdrafts, missing signatures, expired orders, orders for another network, broken
+signatures, garbage, and the same order submitted twice or at two nodes. Where there is native money, members pay and
+stake it besides. Nobody takes the standing offers of a scenario, so they expire, as scheduled tasks.
 """
 
 from __future__ import annotations
@@ -46,14 +45,14 @@ __all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]
 
 BROKERS: Final = 4
 DIFFICULTY: Final = 256
-"""Hashes for a first block of proof of work: few, for they are really searched."""
+"""The expected hashes for the first proof-of-work block. It is low, because the search is real."""
 _MONEY: Final = 1_000_000_000
 _STAKE: Final = 1_000_000
 _STAKES_OF_ONE: Final = 4
 _MOST_FEE: Final = 10_000
 _EPOCH_BLOCKS: Final = 40
 _DUE_PER_BLOCK: Final = (2, 1_024, 1_024)
-"""With the small budget, scheduled tasks often wait in a backlog."""
+"""The choices for a block's budget of scheduled tasks. With the small one, tasks often wait in a backlog."""
 BOND: Final = asset_id("DE0001102531@CSDC")
 CASH: Final = asset_id("EUR@BANK")
 _TIME_MS: Final = 1_700_000_000_000
@@ -253,7 +252,7 @@ class Market:
         return self._order(REGISTER.depository, list(MEMBERS), operations, stage=3, kind="business")
 
     def _native(self, one: str, source: bytes, target: bytes, amount: int) -> Order:
-        """Paying, staking and taking back native money."""
+        """Return an order that pays, stakes or unstakes native money."""
         chance = self._chance
         operation: Operation
         match chance.randrange(4):

@@ -103,7 +103,7 @@ class Step(NamedTuple):
     """One honest vote. ``block`` is 0 for A and 1 for B; ``parent`` is given by the vote that makes the block."""
 
     place: int
-    """Which of the honest words of the state changes."""
+    """The index of the honest validator's word that changes."""
     kind: str
     view: int
     block: int
@@ -297,7 +297,7 @@ class Model:
     # --- what must hold ---------------------------------------------------------------------------------------------
 
     def outcome(self, state: int) -> tuple[int, int]:
-        """All that the checks look at: which certificates exist, and the parents of the blocks."""
+        """Return the checks' only inputs: the existing certificates, and the parents of the blocks."""
         return self.certificates(self.words(state)), state >> self._parents_at
 
     def broken(self, certified: int, parents: int) -> tuple[str, ...]:
@@ -349,7 +349,7 @@ class Finding:
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """What one search saw. ``complete`` is False where it ended early, because agreement was broken."""
+    """The result of one search. ``complete`` is False if it ended early because agreement was broken."""
 
     faulty: tuple[int, ...]
     states: int
@@ -399,7 +399,10 @@ def survey(model: Model, progress: Callable[[int, int], None] | None = None) -> 
 
 
 def _trace(model: Model, came_from: dict[int, int], state: int) -> Iterator[str]:
-    """A run to a state, in words. Merged states name nobody, so the way is walked again with names."""
+    """Describe a run that leads to a state.
+
+    Merged states have no validator names, so the path is replayed with names.
+    """
     way = []
     while state != model.start:
         way.append(state)

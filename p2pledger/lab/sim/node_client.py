@@ -1,4 +1,4 @@
-"""The client through which a simulated node asks another one, as it does for state sync and repair.
+"""The client with which a simulated node queries another, for state sync and repair.
 
 It is the product's ``NodeQueries`` over a simulated link. A host is the name of a machine.
 """
@@ -89,7 +89,10 @@ class _Client(NodeQueries):
 
 
 class _ClientOfStart(_Client):
-    """Asks a node that repairs its store before it starts. Such a node has no peer, and so no simulated sessions."""
+    """The client of a node that repairs its store before it starts.
+
+    Such a node has no peer, and so no simulated sessions.
+    """
 
     def __init__(self, world: World, name: str, answer: Callable[[Query], Answer | None]) -> None:
         super().__init__(world, name)
@@ -108,7 +111,7 @@ class _ClientOfStart(_Client):
 
 @dataclass(frozen=True, slots=True)
 class Connector:
-    """Stands in for the class ``NodeQueries``, and for the sockets of ``startup_repair``."""
+    """Replaces the class ``NodeQueries``, and the sockets of ``startup_repair``."""
 
     world: World
     _starting: dict[str, tuple[Store, Callable[[bytes], bool]]] = field(default_factory=dict)

@@ -23,5 +23,5 @@ def stream(seed: int, *labels: str) -> random.Random:
 
 
 def secret_of(seed: int, name: str) -> bytes:
-    """The 32 secret bytes of somebody's key in the world of a seed."""
+    """Return the 32-byte secret of a named key under a seed."""
     return _material(seed, ("key", name))

@@ -1,6 +1,6 @@
-"""The part of a run that is about real storage: the nodes' directories and settings, their faults, and the last audit.
+"""The real-storage part of a run: the nodes' directories and settings, their faults, and the final audit.
 
-Damage stays within the promise: of each block, some honest archive keeps a good copy.
+Damage stays recoverable: some honest archive keeps a good copy of each block.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ _SETTINGS: Final = (
     (pruning, "_SLICE_BLOCKS", (2, 64)),
     (scrubbing, "FIRST_PASS_S", (0.2, 1.0, 30.0)),
 )
-"""Each run draws one value of each. Small ones wrap the ring, fill it and checkpoint within seconds."""
+"""The storage settings to vary; each run draws one value of each.
+
+Small ones wrap the ring, fill it and checkpoint within seconds.
+"""
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
 _LOOK_S: Final = 30.0
@@ -192,7 +195,10 @@ class RealStorage:
         return any(results)
 
     def _is_decisive(self, machine: StoredMachine) -> bool:
-        """Whether it may form a quorum with faulty validators alone. Then nobody else checks or stores its blocks."""
+        """Whether a machine may form a quorum with faulty validators alone.
+
+        Then no other honest node checks or stores its blocks.
+        """
         if not isinstance(machine.peer, Peer):
             return True
         seats = machine.peer.node.validators

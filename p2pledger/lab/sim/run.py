@@ -60,7 +60,7 @@ _MOST_OPEN_BATCHES: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one run came to. Equal scenarios give equal outcomes, to the last hexadecimal digit of ``trace_hash``."""
+    """The result of one run. Equal scenarios give equal outcomes, including ``trace_hash``."""
 
     seed: int
     violations: tuple[Violation, ...]
@@ -70,7 +70,7 @@ class Outcome:
     simulated_s: float
     final_height: int
     orders: tuple[tuple[str, int], ...]
-    """(reason, orders that ended so), by reason"""
+    """The number of finished orders by reason, as sorted pairs."""
     reached: tuple[tuple[str, int], ...] = ()
     """``Evidence.reached``, by name"""
 
@@ -240,14 +240,16 @@ class Run:
         self.submit([self.market.business(operations)])
 
     def submit(self, orders: Sequence[Order]) -> None:
-        """Let some client hand in transactions of the business, in one request."""
+        """Have some client submit transactions of the business, in one request."""
         client = self._chance.choice(self.clients)
         self.evidence.business.update(order.id for order in orders)
         self.evidence.wanted += [(client.name, order.id) for order in orders]
         client.hand_in(*orders)
 
     def _begin_trading(self) -> None:
-        """Orders from now to the end of the scenario, some of them in bursts; all at once if that has passed."""
+        """Schedule the orders from now to the end of the scenario, some in bursts; all at once if
+        the end has passed.
+        """
         chance, world = self._chance, self.world
         span_us = max(1, self.scenario.duration_us - world.now_us)
         due_us = sorted(world.now_us + chance.randrange(span_us) for _ in range(self.scenario.orders))
@@ -415,7 +417,9 @@ class Run:
 
     @property
     def _grace_s(self) -> int:
-        """For a while all nodes keep asking for data that a Byzantine node has announced and withheld."""
+        """Return the seconds before the idle check, in which nodes may still request data that a Byzantine node has
+        withheld.
+        """
         return _GRACE_AFTER_ATTACK_S if self._behaviours else _GRACE_S
 
     def _watch_idleness(self) -> None:
@@ -443,7 +447,7 @@ class Run:
         return -1 if machine.peer is None else machine.peer.final_height
 
     def _is_done(self) -> bool:
-        """Every order has come to an end, and the honest nodes stand at one height with nothing left to do."""
+        """Return whether every order has an outcome, and the honest nodes are idle at one height."""
         if any(client.waiting for client in self.clients) or self._to_open[1] > 0:
             return False
         if self._business is not None and not self._business.is_done:
@@ -454,7 +458,7 @@ class Run:
         return all(not self.world.evidence.blocks or self._rests(machine) for machine in self.honest)
 
     def _is_in_doubt(self) -> bool:
-        """An honest node has yet to decide whether a rival chain stops it."""
+        """Return whether an honest node has yet to decide if a rival chain stops it."""
         return any(isinstance(machine.peer, Peer) and machine.peer.node.is_in_doubt for machine in self.honest)
 
     def _rests(self, machine: Machine) -> bool:
@@ -485,7 +489,7 @@ class Run:
 
 
 def _places(scenario: Scenario, topology: Topology) -> dict[str, str]:
-    """Node of the world -> node of the manifest: the first takes the first place, and so on; twins stand together."""
+    """Map the simulated nodes to the manifest's nodes, in order. Twins share a place."""
     nodes = [f"node-{index}" for index in range(scenario.validators)]
     found = {node: place or node for node, place in zip_longest(nodes, topology.nodes[: len(nodes)])}
     return {**found, **{twin_of(node): place for node, place in found.items()}}

@@ -35,12 +35,12 @@ _MAX_THREAD_DELAY_US: Final = 3_000
 
 
 class _Running(threading.local):
-    """Empty in threads that are not the simulator's."""
+    """The per-thread state of the simulator. It is empty in other threads."""
 
     schedule: Schedule | None = None
     task: _Task | None = None
     call_back: Callable[[Callable[[], Awaitable[Any]]], Any] | None = None
-    """Set in a thread of ``to_thread``."""
+    """Runs a coroutine in the owning process. It is set only in a thread of ``to_thread``."""
 
 
 _running: Final = _Running()
@@ -167,7 +167,7 @@ def check_cancelled() -> None:
 
 
 async def wait_for(condition: Callable[[], bool]) -> None:
-    """Whoever makes the condition true from outside the process must wake it."""
+    """Wait until a condition holds. Code outside the process that makes it true must wake the process."""
     task = _task()
     task.process.wake_at(min((scope.deadline for scope in task.scopes), default=math.inf))
     await _suspend(lambda: task.is_cancelled or condition())
@@ -323,7 +323,7 @@ class StandIn:
 
 @contextmanager
 def replaced(owner: ModuleType, name: str, value: object) -> Iterator[None]:
-    """Give a name of a module another value for a while."""
+    """Temporarily replace a module attribute."""
     before = getattr(owner, name)
     setattr(owner, name, value)
     try:

@@ -57,15 +57,18 @@ _RATES: Final = (100_000, 100_000, 10_000, 1_000)
 _SECONDS: Final = {"simplex": 4}
 _SECONDS_OF_CHAINS: Final = 32
 _STORAGE_SECONDS: Final = 6
-"""Enough blocks for several snapshots between the faults."""
+"""The default length of a real-storage run: enough blocks for several snapshots between the faults."""
 _BUSINESS_SECONDS: Final = {"simplex": 10, "dpos": 240, "poa": 240}
-"""Each step of the business waits for finality, which takes too many blocks under pow and pos."""
+"""The length of a run with business, by engine.
+
+Pow and pos are omitted, since each step would wait too many blocks for finality.
+"""
 _INTERVAL_MS: Final = 1_000
 _DEPTH: Final = 16
 _SHALLOW: Final = 5
 """A finality depth that a partition can exceed."""
 _TURNS_US: Final = (0, 0, 1_000, 5_000)
-"""A server steps for 5 ms at most before it looks at its sockets again."""
+"""The choices for a turn's length. A server steps for at most 5 ms before it polls its sockets again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,16 +128,16 @@ class Scenario:
     idle_s: int = 7_200
     """How long the network is watched while it has nothing to do; 0 for engines that never rest."""
     bound_s: int = 60
-    """How long after the last fault and the last order everything may take to come to an end."""
+    """The time after the last fault and the last order within which every order must finish."""
     beyond: bool = False
     """Whether the adversary exceeds the engine's assumption. A fork is then allowed, but must be reported."""
     quorum: int | None = None
-    """A planted fault: what the engine takes for a quorum."""
+    """An injected bug: the quorum size that the engine uses."""
     planted: Faults = NO_FAULTS
     sends_early: bool = False
-    """A planted fault (``p2pledger.lab.sim.world``)."""
+    """An injected bug: sends do not wait for the disk (``p2pledger.lab.sim.machine``)."""
     forgets_votes: bool = False
-    """A planted fault (``p2pledger.lab.sim.disk``)."""
+    """An injected bug: the disk loses its votes at a crash (``p2pledger.lab.sim.disk``)."""
     business: bool = False
     """Days of market business (``lab.sim.business``) run beside the orders."""
     routing: tuple[str, ...] = ()
@@ -146,7 +149,7 @@ class Scenario:
 
     @property
     def rules_version(self) -> int:
-        """By default the newest; under a chain engine without business, the first."""
+        """The rules version: by default the newest, or the first under a chain engine without business."""
         return self.rules or (NEWEST_RULES if self.engine == "simplex" or self.business else FIRST_RULES)
 
     @property
@@ -275,7 +278,7 @@ def _check_rules(rules: int | None, engine: str) -> None:
 
 
 def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
-    """Half of the networks collect votes, a quarter does not, and in the rest each node has its own way."""
+    """Draw each node's vote routing. Half of the networks collect votes, a quarter do not, and the rest are mixed."""
     kinds = chance.choice((["collected"], ["overlapping"], ["all-to-all"], list(ROUTINGS)))
     return tuple(chance.choice(kinds) for _ in range(validators))
 

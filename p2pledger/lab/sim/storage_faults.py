@@ -44,7 +44,7 @@ USUAL: Final = (
     "recovery: snapshot",
     "recovery: pruned",
 )
-"""Ten seeds on real storage reach these."""
+"""The cases that ten seeds on real storage reach."""
 EXPECTED: Final = (
     *USUAL,
     *(f"fault: {kind}" for kind in STORAGE_FAULTS),
@@ -60,7 +60,7 @@ EXPECTED: Final = (
     "recovery: chain.db rebuilt",
     "recovery: observer without votes",
 )
-"""A few hundred seeds reach these. A recovery with the name of an event is counted when a node logs it."""
+"""The cases that a few hundred seeds reach. A recovery with the name of an event is counted when a node logs it."""
 
 
 def draw_storage_faults(

@@ -63,7 +63,7 @@ class Acknowledged(Disk):
     """The records whose commit has returned. The node never reads them: they are what its files must hold."""
 
     def __init__(self, commit: Callable[[Sequence[Record]], None], blocks: Mapping[bytes, bytes]) -> None:
-        """``blocks`` has those of all nodes, by id."""
+        """Start empty. ``blocks`` has the blocks of all nodes, by id."""
         super().__init__()
         self._commit, self._all_blocks = commit, blocks
         self._excused = 0
@@ -92,7 +92,7 @@ class Acknowledged(Disk):
         self._open_blocks, self._open_batches, self._excused = {}, {}, height
 
     def restart(self, name: str, found: StoreContents, *, may_vote: bool) -> Restart:
-        """Return what was promised beside what a start has found, and go on from the latter."""
+        """Return the acknowledged records beside those that a restart found, and continue from the latter."""
         finals = {height: block for height, block in enumerate(self._finals, 1) if block and height > self._excused}
         votes = tuple(vote.data for vote in self._votes.values())
         restart = Restart(name, finals, tuple(self._open_blocks), tuple(self._open_batches), votes, found, may_vote)
@@ -132,7 +132,7 @@ class StoredMachine(Machine):
     """What has been damaged here: ``row``, ``snapshot``, ``page`` or ``vote``."""
     _process: runtime.Process | None = None
     _error: P2PLedgerError | None = None
-    """Why the process is ending, unless it is told to."""
+    """The error with which the process is ending; None if it was told to stop."""
     _is_transfer_due: bool = False
     _rebuilds: int = 0
 
@@ -143,7 +143,7 @@ class StoredMachine(Machine):
 
     @property
     def is_running(self) -> bool:
-        """Whether it has a process. It is up only when that has opened the node."""
+        """Whether the machine has a process. It is up only once that process has opened the node."""
         return self._process is not None
 
     def _reach(self, name: str) -> None:
@@ -215,7 +215,10 @@ class StoredMachine(Machine):
         self._begin()
 
     def _restart_when_caught_up(self) -> None:
-        """As the node's warning asks, when its ``chain.db`` is older than its pruned votes."""
+        """Restart the node once it has caught up.
+
+        Its warning asks for that when ``chain.db`` is older than its pruned votes.
+        """
 
         def look(node: OpenNode) -> None:
             if node.store.is_below_pruned_votes():

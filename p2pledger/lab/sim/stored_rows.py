@@ -16,7 +16,7 @@ _PAGE_BYTES: Final = 4_096
 _FILE_HEADER_BYTES: Final = 100
 """A file with another header counts as foreign, and is refused."""
 _LINK_BYTES: Final = 4
-"""An overflow page begins with the number of the next one."""
+"""The size of the next-page number at the start of an overflow page."""
 
 
 def _rows(path: Path, sql: str, *values: object) -> list[Any]:

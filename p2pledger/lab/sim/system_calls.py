@@ -58,7 +58,7 @@ def _volume_of(path: str) -> Volume | None:
 
 
 class _Shim:
-    """It lives as long as the process, since connections keep pointers to it."""
+    """The SQLite file system shim. It lives as long as the process, since connections keep pointers to it."""
 
     def __init__(self) -> None:
         self._sqlite = CDLL(getattr(_sqlite3, "__file__", None))
@@ -72,7 +72,10 @@ class _Shim:
         self._methods: dict[int, _Methods] = {}
         self._files: dict[int, tuple[Volume, Path]] = {}
         self._new_logs: set[int] = set()
-        """SQLite syncs the directory with the first sync of a journal or write-ahead log."""
+        """The journals and write-ahead logs that have not been synced yet.
+
+        SQLite syncs the directory with their first sync.
+        """
 
     @contextmanager
     def registered(self) -> Iterator[None]:
@@ -133,7 +136,7 @@ def _sync(real: Callable[[int], None], handle: Any) -> None:
 
 @contextmanager
 def intercepted(volumes: list[Volume]) -> Iterator[None]:
-    """The directories of the volumes must be absolute and free of symbolic links."""
+    """Intercept the volumes' writes and syncs. Their directories must be absolute and free of symbolic links."""
     fsync, fdatasync = partial(_sync, os.fsync), partial(_sync, os.fdatasync)
     with _shim().registered(), replaced(os, "fsync", fsync), replaced(os, "fdatasync", fdatasync):
         _volumes[:] = volumes

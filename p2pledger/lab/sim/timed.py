@@ -57,10 +57,10 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
 
 COLD_US: Final = 1_000
-"""Work after a wake-up that runs with cold caches."""
+"""The first part of the work after a wake-up, which runs with cold caches."""
 _TURN_US: Final = 5_000
 _WORKERS: Final = 2
-"""These two are the limits of ``server/driver.py``."""
+"""The number of workers. It and the next constant mirror the limits of ``server/driver.py``."""
 _SLICE_US: Final = 3_000
 """Time for which a thread keeps a core that another one wants."""
 _TRANSFER_EVERY_US: Final = 200_000
@@ -108,7 +108,7 @@ class Usage:
     commits_us: float = 0.0
     """The part of ``work_us`` and ``sync_us`` that commits take whatever their size."""
     sent_bytes: float = 0.0
-    """To other validators."""
+    """The bytes sent to other validators."""
     batches: float = 0.0
     """Stored batches, of all makers."""
 
@@ -139,7 +139,7 @@ class Cores:
             self._free += 1
 
     def spend(self, duration_us: float) -> _Thread:
-        """Use a core that the thread holds. It holds one afterwards, too."""
+        """Spend time on a core that the thread holds. It also holds one afterwards."""
         left_us = round(duration_us)
         while left_us > _SLICE_US:
             yield partial(self._schedule.after, _SLICE_US)

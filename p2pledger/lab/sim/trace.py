@@ -1,7 +1,7 @@
 """The trace of a run: a rolling SHA-256 over everything that was delivered, and a transcript for people.
 
-Two runs of one seed are the same run if and only if their trace hashes are equal, whatever the interpreter's hash
-seed. When they differ, the first line in which two transcripts differ is where chance leaked in.
+Two runs of one seed are the same run if and only if their trace hashes are equal, whatever the interpreter's hash seed.
+When they differ, the first differing line of their transcripts shows where nondeterminism entered.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Trace:
         self.events = 0
 
     def record(self, time_us: int, place: str, kind: str, number: int = 0, data: bytes = b"") -> None:
-        """One event: when, at whom, of which kind, with its number (a session, a job, a count) and its bytes."""
+        """Record one event: its time, place and kind, its number (a session, a job, a count) and its bytes."""
         self.events += 1
         self._rolling.update(f"{time_us} {place} {kind} {number} {len(data)}\n".encode() + data)
         if self._transcript is not None:

@@ -1,9 +1,9 @@
-"""What a view of Simplex costs with many validators: engines alone, all in one process, every message as bytes.
+"""Measures the cost of a Simplex view with many validators: only the engines, in one process, with encoded messages.
 
-No faults, and every message takes the same time. Each engine gets what a peer gets, the canonical bytes of proposals,
-votes and certificates, decodes them and takes its step; the node around it executes nothing and always has work. So
-what is measured is consensus: how many network delays a block takes to be final, and what the processor pays for it.
-Transport, TLS and disk come on top in a real node; so do batches, which are streamed ahead of any ordering.
+There are no faults, and every message has the same delay. Each engine decodes the canonical bytes of proposals, votes
+and certificates, and takes its step. The node around it executes nothing and always has work. So only consensus is
+measured: the network delays until a block is final, and the processor time. A real node adds transport, TLS, disk, and
+the batches, which are streamed ahead of their ordering.
 """
 
 from __future__ import annotations
@@ -55,22 +55,28 @@ Message = Proposal | Vote | Certificate
 
 @dataclass(frozen=True, slots=True)
 class Views:
-    """What was measured. Delays are in units of the one network delay; ``views`` have passed, one block each."""
+    """The result of a measurement.
+
+    Delays are in multiples of the network delay. ``views`` counts the views, with one block each.
+    """
 
     validators: int
     quorum: int
     views: int
     delays: tuple[float, ...]
-    """From a leader's proposal until the last validator held its block as final, for each final block."""
+    """For each final block, the time from its proposal until the last validator finalised it."""
     cpu_us_per_view: float
-    """Of one validator: consensus, and its messages from and to bytes. Blocks are built and executed elsewhere."""
+    """One validator's processor time for consensus and for encoding and decoding.
+
+    Blocks are built and executed elsewhere.
+    """
     messages_per_view: float
-    """Sent over the whole cluster: one to all others counts once for each of them. So do bytes."""
+    """The messages sent in the whole cluster. A broadcast counts once for each receiver, as do its bytes."""
     bytes_per_view: float
     certificate_batch_us: float
-    """Checking the signatures of one certificate of a quorum in one batch."""
+    """The time to verify one quorum certificate's signatures as a batch."""
     certificate_single_us: float
-    """The same signatures one by one."""
+    """The time to verify the same signatures one by one."""
 
     @property
     def delays_median(self) -> float:
@@ -116,7 +122,7 @@ class _Mesh:
         self.messages = 0
         self.bytes = 0
         self.proposed_ms: dict[int, int] = {}
-        """By height."""
+        """The proposal time of each height."""
         self.final_ms: dict[int, list[int]] = {}
         self.certificate: Certificate | None = None
         self._delay_ms = delay_ms
@@ -124,7 +130,7 @@ class _Mesh:
         self._heap: list[tuple[int, int, _Seat, bytes, Message | Input]] = []
 
     def run(self, views: int) -> None:
-        """Until every engine has passed so many views."""
+        """Run until every engine has passed ``views`` views."""
         for seat in self.seats:
             self._obey(seat, seat.engine.start(self.now_ms))
             self._step(seat, WorkChanged(True))

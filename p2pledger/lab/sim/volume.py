@@ -29,7 +29,7 @@ _VOLATILE: Final = ("-shm", "lock")
 
 @dataclass(slots=True)
 class _File:
-    """The open handle keeps a deleted file readable, and its inode from being used again."""
+    """A tracked file. Its open handle keeps it readable after deletion, and keeps its inode from being reused."""
 
     handle: int
     synced: bytes = b""
@@ -63,11 +63,11 @@ class Volume:
         self._trap: tuple[str, int] | None = None
         self._is_shielded = False
         self.fate = ""
-        """What the last crash did."""
+        """A description of the last crash's effect."""
         self.cut_in = ""
-        """The file or folder during whose sync it happened, if it did."""
+        """The file or folder whose sync the last crash interrupted, if any."""
         self.is_full = False
-        """No file can grow."""
+        """Whether the disk is full, so that no file can grow."""
         self.has_no_room_for_snapshots = False
         self.refusals = 0
         self.lies = False
@@ -140,7 +140,7 @@ class Volume:
         return self._image is not None
 
     def freeze(self, *, loses_power: bool) -> None:
-        """Decide what the crash leaves. Nothing that the process does from here on counts."""
+        """Decide which data survive the crash. The process's later writes are discarded."""
         if self.is_frozen:
             return
         chance, names = random.Random(self._chance.getrandbits(64)), self._listing()
@@ -158,7 +158,7 @@ class Volume:
             self._image[path] = data, data
 
     def thaw(self) -> None:
-        """Put back what the crash has left. The process has closed its files."""
+        """Restore the files to what survived the crash. The process must have closed them."""
         assert self._image is not None
         image, self._image = self._image, None
         self.close()

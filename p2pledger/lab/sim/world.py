@@ -1,8 +1,8 @@
-"""The seeded world: one heap of events, machines that run peers, sessions between them.
+"""The seeded simulated world: an event heap, machines that run peers, and the sessions between them.
 
-Time is an integer of microseconds and moves only from one event of the heap to the next. Events of one moment happen in
-the order in which they were planned. All chance comes from named streams (``lab.sim.random_streams``), so a world
-is a function of its scenario: no thread, no clock, no ``hash()``.
+Time is an integer of microseconds, and jumps from one event to the next. Simultaneous events run in the order of their
+scheduling. All randomness comes from named streams (``lab.sim.random_streams``), and there is no thread, real clock or
+``hash()``. So the scenario determines the whole run.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ __all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]
 
 _REDIAL_MOST_US = 2_000_000
 _CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]
-"""Frames that never come twice. A session delivers each frame once, and a second answer is a violation."""
+"""The frame types that are never duplicated, since a second answer to a call would be a violation."""
 
 
 class World(Schedule):
@@ -51,7 +51,7 @@ class World(Schedule):
         self.timers = 0
         self._sessions = 0
         self._connections: dict[tuple[str, str] | Place, Connection] = {}
-        """By the names of two machines, or by the client."""
+        """The sessions, keyed by the names of two machines, or by the client."""
         self._dialling: set[tuple[str, str]] = set()
         self._chance = stream(seed, "sessions")
         self.queue_bytes = QUEUE_BYTES
@@ -67,7 +67,7 @@ class World(Schedule):
         self.machines[machine.name] = machine
 
     def connect_all(self) -> None:
-        """Every pair of machines keeps a session, dialled again whenever it is lost."""
+        """Connect every pair of machines, and redial whenever a session is lost."""
         names = list(self.machines)
         for index, one in enumerate(names):
             for other in names[index + 1 :]:
@@ -107,7 +107,7 @@ class World(Schedule):
         self.after(delay_us, dial)
 
     def dial(self, client: Place, identity: Identity, machine: Machine) -> None:
-        """A client wants a session. It hears of it by ``session_opened``, or by ``session_closed`` of number 0."""
+        """Open a session for a client. It gets ``session_opened``, or ``session_closed`` with number 0."""
 
         def establish() -> None:
             reachable = machine.is_up and not self.weather.is_apart(client.name, machine.name)
@@ -156,7 +156,9 @@ class World(Schedule):
         return code in ("not_a_validator", "stranger") and name in self.unseated
 
     def _is_byzantine(self, identity: Identity) -> bool:
-        """Byzantine nodes may be shut out: equivocators lose their seats, and public networks ban repeat offenders."""
+        """Return whether a node is Byzantine, and so may be shut out: equivocators lose their seats, and public
+        networks ban repeat offenders.
+        """
         byzantine = (machine for machine in self.machines.values() if not machine.is_honest)
         return any(machine.keypair.public_key == identity.node_key for machine in byzantine)
 
@@ -169,7 +171,7 @@ class World(Schedule):
         return connection if connection is not None and connection.is_open else None
 
     def send(self, connection: Connection, sender: Place, payload: bytes, *, bulk: bool) -> None:
-        """Put a frame on its way."""
+        """Send a frame."""
         if not connection.is_open:
             return
         side = connection.side_of(sender)
@@ -220,7 +222,7 @@ class World(Schedule):
     # Weather
 
     def cut(self, number: int, cut: Cut, *, reset: bool) -> None:
-        """A partition begins. Sessions across are reset, or their frames held back."""
+        """Begin a partition. Sessions across it are reset, or their frames are held back."""
         self.weather.cuts[number] = cut
         if reset:
             for connection in list(self._connections.values()):
@@ -229,7 +231,7 @@ class World(Schedule):
                     self.close(connection)
 
     def heal(self, number: int) -> None:
-        """A partition ends; frames that were held back come after a delay, in their order."""
+        """End a partition. Frames that were held back arrive after a delay, in order."""
         cut = self.weather.cuts.pop(number, None)
         if cut is None:
             return

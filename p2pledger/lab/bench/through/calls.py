@@ -30,7 +30,10 @@ Call = Callable[[], Awaitable[tuple[int, int]]]
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """``prepare`` turns an order into its call, before the window. ``pid`` is that of the serving process, or 0."""
+    """An interface under test.
+
+    ``prepare`` turns an order into its call, before the window. ``pid`` is the serving process, or 0.
+    """
 
     prepare: Callable[[Order], Call]
     max_open_calls: int
@@ -38,10 +41,11 @@ class Interface:
 
 
 class Calls:
-    """A generator's ``Session``. Calls beyond the interface's maximum wait in order, while their latency runs.
+    """Sends the generator's orders as calls; it implements ``Session``.
 
-    The calls run in ``nursery``, outside the generator. So an error ends the run, and never causes a second call that
-    could trade twice. Outcomes go to ``on_outcome``, also after the generator has given up.
+    Calls beyond the interface's concurrency limit wait in order, and the wait counts as latency. The calls run in
+    ``nursery``, outside the generator. So an error ends the run, and never causes a retry that could trade twice.
+    Outcomes go to ``on_outcome``, even after the generator has given up.
     """
 
     def __init__(self, interface: Interface, nursery: trio.Nursery) -> None:

@@ -59,7 +59,7 @@ class _Trader:
         return 0, 0
 
     async def listen(self) -> None:
-        """P2PLedgerError for any rejection: every message of the flow is valid."""
+        """Receive the reports. Raises P2PLedgerError for any rejection, since every message of the flow is valid."""
         while True:
             report = await self._client.receive()
             if report.type != _EXECUTION_REPORT or report.get(_EXEC_TYPE) == _REJECTED:

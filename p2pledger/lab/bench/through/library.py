@@ -27,7 +27,7 @@ _TASKS: Final = 256
 async def library(
     cluster: Cluster, parties: Mapping[bytes, str], books: Mapping[bytes, str]
 ) -> AsyncIterator[Interface]:
-    """``parties`` and ``books`` have the names that a user would write."""
+    """Provide the library as an interface. ``parties`` and ``books`` have the names that a user would write."""
 
     class Known(Names):
         def party_name(self, account: bytes) -> str | None:

@@ -151,7 +151,7 @@ async def _started(cluster: Cluster) -> AsyncIterator[_Poster]:
 
 @asynccontextmanager
 async def web(cluster: Cluster, parties: Mapping[bytes, str], books: Mapping[bytes, str]) -> AsyncIterator[Interface]:
-    """One signed transaction in each request."""
+    """Provide an interface that sends one signed transaction in each request."""
     async with _started(cluster) as poster:
         yield Interface(lambda order: partial(poster.submit, order.data), _CONNECTIONS, poster.pid)
 
@@ -160,7 +160,7 @@ async def web(cluster: Cluster, parties: Mapping[bytes, str], books: Mapping[byt
 async def web_lists(
     cluster: Cluster, parties: Mapping[bytes, str], books: Mapping[bytes, str]
 ) -> AsyncIterator[Interface]:
-    """Many signed transactions in each request."""
+    """Provide an interface that sends many signed transactions in each request."""
     async with _started(cluster) as poster:
         lists, calls = _Lists(poster), _LISTS_AT_ONCE * _LIST_LENGTH
         yield Interface(lambda order: partial(lists.submit, b64encode(order.data).decode()), calls, poster.pid)
@@ -170,7 +170,9 @@ async def web_lists(
 async def web_drafts(
     cluster: Cluster, parties: Mapping[bytes, str], books: Mapping[bytes, str]
 ) -> AsyncIterator[Interface]:
-    """A draft from names and amounts, a request for each signature, and its submission. The signers are members."""
+    """Provide an interface that posts a draft from names and amounts, then each member's signature, then its
+    submission.
+    """
     consortium, node = cluster.consortium, load_config(folder_of(cluster.directory)).name
     keys = {account: consortium.keypair(name) for account, name in parties.items()}
     network_id, until_ms = consortium.genesis.network_id, time.time_ns() // 1_000_000 + _TOKEN_MS

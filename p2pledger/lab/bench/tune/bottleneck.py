@@ -19,11 +19,11 @@ from p2pledger.lab.bench.tune.samples import Sample, group_of, latency_ms, merge
 
 _USED_UP: Final = 0.7
 _GENERATOR_SHARE: Final = 0.25
-"""The share of the latency from which on a late generator hides the ledger."""
+"""The share of the latency at which the generator's lag masks the ledger's."""
 _HOPS: Final = 4
 """One-way delays that every trade needs: its batch, the proposal, and two rounds of votes."""
 _SYNCS: Final = 3
-"""Disk syncs that it waits for, one after another: before the proposal and before each vote."""
+"""The disk syncs that a trade waits for in sequence: before the proposal and before each vote."""
 
 
 def bottleneck_of(samples: Sequence[Sample], percentile: float, machine: Machine) -> tuple[str, str, dict[str, Any]]:

@@ -37,7 +37,10 @@ _CONFIRMING_SEEDS: Final = 100
 
 
 class Schedule:
-    """``run`` fills ``samples``, and calls ``measured`` after each one. The budget begins with the object."""
+    """The schedule of a tuning's runs.
+
+    ``run`` fills ``samples``, and calls ``measured`` after each. The budget starts at construction.
+    """
 
     def __init__(self, settings: Settings, now_s: Callable[[], float]) -> None:
         self._settings = settings
@@ -58,7 +61,7 @@ class Schedule:
 
     @property
     def _runs_left(self) -> float:
-        """Half of the remaining runs have the first setting, which takes longer than others if it has a backlog."""
+        """Estimate the runs that still fit. Half of them use the first setting, which is slower if it has a backlog."""
         latest_s = max(0.001, median_high(self._durations_s[1:][-5:] or self._durations_s))
         return self._left_s / max(latest_s, (latest_s + self._durations_s[0]) / 2)
 
@@ -108,7 +111,7 @@ class Schedule:
         return 2 * (pairs + self._curve_rates())
 
     def _sample(self, measure: Measure, phase: str, point: Point, rate: float, seed: int) -> Sample | None:
-        """Return None if the budget ends first: that says nothing about the setting."""
+        """Make one run. Return None if the budget ends first, which says nothing about the setting."""
         plan = plan_of(self._settings, point, rate, seed)
         began_s, left_s = self._now_s(), self._left_s
         if left_s <= plan.seconds:

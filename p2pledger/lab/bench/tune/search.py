@@ -26,9 +26,9 @@ _SIZE_FACTORS: Final = (4, 16, 1 / 4, 1 / 16, 1 / 64)
 
 
 class Search:
-    """``points`` yields the next setting, and expects its run in ``samples`` before it is resumed.
+    """The search state. ``points`` yields the next setting, and expects its run in ``samples`` before it is resumed.
 
-    ``best`` is the nominee at any moment, so the caller may stop when its time is up.
+    ``best`` is always the current nominee, so the caller may stop when its time is up.
     """
 
     def __init__(self, settings: Settings, samples: Sequence[Sample]) -> None:

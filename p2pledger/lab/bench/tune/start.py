@@ -29,7 +29,10 @@ from p2pledger.primitives.responses.governance import RuleLine
 _NOT_COPIED: Final = frozenset(
     {"least_fee", "block_reward", "halving_blocks", "voted_powers", "accredited_issuers", "replay_window"}
 )
-"""They do not change the latency, but would stop the benchmark's members, who have no money and sign in advance."""
+"""The parameters that are not copied.
+
+They do not affect latency, but would block the benchmark's members, who have no money and sign in advance.
+"""
 
 
 def from_network(path: Path | str, rate: float, objective_ms: float, **options: Any) -> Settings:

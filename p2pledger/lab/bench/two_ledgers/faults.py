@@ -52,8 +52,11 @@ _WEIGHTS: Final = (20, 1, 1, 1, 1, 1)
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """``returned`` counts the unsettled trades that had an earmark, and ``held_over_halt`` the earmarks that were open
-    on the securities ledger before and after the halt."""
+    """The result of a fault run.
+
+    ``returned`` counts the unsettled trades that had an earmark. ``held_over_halt`` counts the earmarks that were open
+    on the securities ledger before and after the halt.
+    """
 
     trades: int
     settled_on_both: int
@@ -66,7 +69,10 @@ class Report:
 
 
 async def run_faults(trades: int, *, seed: int, processes: bool = True, tell: Callable[[str], None]) -> Report:
-    """``processes`` is that of ``Cluster``. Relayers and parties always have processes of their own."""
+    """Run the trades under faults.
+
+    ``processes`` is passed to ``Cluster``; relayers and parties always have their own processes.
+    """
     tell(f"starting two networks of {_VALIDATORS} validators, two relayers and two parties")
     overrides = {"epoch_blocks": _EPOCH_BLOCKS}
     opening = linked_clusters(seed=seed, relay=False, validators=_VALIDATORS, processes=processes, overrides=overrides)
@@ -115,7 +121,10 @@ class _Campaign:
         return Report(*counts, dict(self._kills), link.epoch, held, tuple(self._findings))
 
     async def _order(self, count: int, plan: str = "") -> None:
-        """Only trades that cannot settle have a near deadline, so a slow machine changes no outcome."""
+        """Order ``count`` trades.
+
+        Only those that cannot settle get a near deadline, so a slow machine changes no outcome.
+        """
         now_ms, first = await self._linked[CASH].clock_ms(), len(self._orders)
         for each in [plan] * count if plan else self._random.choices(list(_PLANS), _WEIGHTS, k=count):
             deadline_ms = now_ms + (7 * 86_400_000 if each == "honest" else 2_000 + 250 * count)
@@ -197,7 +206,7 @@ class _Campaign:
         return (await self._linked[SECURITIES].transfer("broker-8", "CCDC", "CNY@ICBC", 1)).check()
 
     async def _is_settled(self, plan: str, order: Order) -> bool | None:
-        """Return None for a split trade."""
+        """Return whether a trade settled; None if it settled on one ledger only."""
         status = await self._asked(lambda: self._linked.status(order.terms))
         settled = [part.status == "settled" for part in status.parts]
         self._returned += any(part.status == "returned" for part in status.parts)

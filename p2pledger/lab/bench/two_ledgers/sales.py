@@ -22,7 +22,7 @@ Balances = Counter[tuple[str, bytes, bytes]]
 
 
 def sale(random: Random, linked: LinkedLedgers, deadline_ms: int, *, is_funded: bool = True) -> CrossTerms:
-    """The first part is that of the securities ledger."""
+    """Return the terms of a random sale. Their first part is that of the securities ledger."""
     seller, buyer = random.sample(list(BROKERS), 2)
     quantity = random.randint(1, 20)
     price = quantity * random.randint(9_900, 10_100) if is_funded else 10**12

@@ -28,7 +28,7 @@ from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, 
 from p2pledger.services.relay.views import hash_of, links_of, trade_on
 
 MAX_RATIO: Final = 8.0
-"""The target for the median latency, in local trades."""
+"""The target for the median latency, as a multiple of a local trade's."""
 _LIGHT_RATE: Final = 5.0
 _LOCAL_RATE: Final = 5.0
 _TICK_S: Final = 0.02
@@ -37,7 +37,10 @@ _DRAIN_S: Final = 120.0
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """``settled_per_s`` counts from the first submission to the last finish. ``cpu_ms`` is for one trade."""
+    """The result of one load.
+
+    ``settled_per_s`` counts from the first submission to the last finish. ``cpu_ms`` is per trade.
+    """
 
     offered_per_s: float
     trades: int

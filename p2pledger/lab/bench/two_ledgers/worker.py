@@ -38,7 +38,7 @@ _POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """``actions`` says by ledger what the deliverer does there."""
+    """An order for the parties. ``actions`` says, for each ledger, what the deliverer does there."""
 
     terms: CrossTerms
     actions: dict[str, str]

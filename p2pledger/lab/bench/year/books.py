@@ -19,7 +19,7 @@ class OwnBooks:
         self._splits: dict[int, tuple[bytes, int, int]] = {}
 
     def issue(self, account: bytes, asset: bytes, amount: int, day: int = 1) -> None:
-        """A negative amount is redeemed."""
+        """Book an issue, or a redemption if the amount is negative."""
         self._changes[day][account, asset] += amount
 
     def transfer(self, day: int, source: bytes, target: bytes, asset: bytes, amount: int) -> None:
@@ -28,12 +28,12 @@ class OwnBooks:
         changes[target, asset] += amount
 
     def pledge(self, first_day: int, end_day: int, account: bytes, asset: bytes, amount: int) -> None:
-        """With an ``end_day`` of 0, the units stay encumbered."""
+        """Book a pledge. With an ``end_day`` of 0, the units stay encumbered."""
         self._pledges[first_day][account, asset] += amount
         self._pledges[end_day][account, asset] -= amount
 
     def split(self, day: int, asset: bytes, new: int, old: int) -> None:
-        """It takes effect in the night after the day's close."""
+        """Book a split, which takes effect in the night after the day's close."""
         self._splits[day] = asset, new, old
 
     def holders(self, asset: bytes) -> dict[bytes, int]:

@@ -63,14 +63,17 @@ BONDS, _SHARES = _SECURITIES[:10], _SECURITIES[10:]
 
 _EPOCH: Final = date(1970, 1, 1).toordinal()
 _FIRST_DATE: Final = date(2101, 1, 3).toordinal() - _EPOCH
-"""A Monday in the future. A node that starts on the directory goes on from the last block's time, so nothing is due."""
+"""The first business day, a Monday in the future.
+
+A node that starts on the directory continues from the last block's time, so no task is due.
+"""
 _HOLIDAYS: Final = tuple(
     date(year, *day).toordinal() - _EPOCH
     for year in range(2101, 2113)
     for day in ((1, 1), (1, 6), (5, 1), (10, 3), (12, 25))
 )
 _CLOSURE_ANNOUNCED: Final = 2
-"""On this day both markets close the next one at short notice."""
+"""The day on which both markets announce that the next day is closed."""
 _HOUR_MS: Final = 3_600_000
 
 _TRADES_PER_ROUND: Final = 1_000
@@ -82,9 +85,9 @@ _MAX_REPOS: Final = 400
 _OPENING_UNITS, _OPENING_CASH = 10**10, 10**16
 _COUPON: Final = 150
 _REPO_UNITS, _REPO_CASH, _REPO_INTEREST = 500, 3_650_000, 200
-"""The interest is that of one calendar day at 2 %."""
+"""The terms of each repo. The interest is that of one calendar day at 2 %."""
 _PENALTY_DIVISOR: Final = 20_000
-"""Half a basis point."""
+"""The divisor that gives the penalty rate of half a basis point."""
 
 Orders = dict[tuple[str, ...], list[Operation]]
 """Operations by their signers. Those of the same signers keep their order."""
@@ -105,7 +108,7 @@ class Trade:
 
 
 def consortium_of(plan: Plan) -> Consortium:
-    """One validator and all members. BadConfiguration for a retention that the ledger does not allow."""
+    """Return a consortium of one validator and all members. Raises BadConfiguration for an invalid retention."""
     members = [
         MemberPlan(VENUE, ("venue",)),
         MemberPlan(_ISSUER, ("issuer",)),
@@ -119,12 +122,15 @@ def consortium_of(plan: Plan) -> Consortium:
 
 
 def _price(day: int, asset: bytes) -> int:
-    """In cents, and always whole yuan."""
+    """Return an asset's price on a day, in cents. It is always a whole number of yuan."""
     return 100 * (100 + (day + asset[10]) % 10)
 
 
 class Business:
-    """Days count from 1 and are played in order. ``books`` follow everything that is handed out."""
+    """Generates each day's transactions, and records them in ``books``.
+
+    Days count from 1 and must be played in order.
+    """
 
     def __init__(self, plan: Plan, consortium: Consortium) -> None:
         self._plan, self._consortium = plan, consortium
@@ -137,7 +143,7 @@ class Business:
         self.books = OwnBooks()
         self.gross_due = Counter[int]()
         self.all_due = Counter[int]()
-        """By day: the gross trades that settle, and all of them."""
+        """For each day, the number of gross trades that settle, and of all trades that do."""
         self.first_trade: Trade | None = None
         self.last_trade: Trade | None = None
         self.last_repo = b""
@@ -152,7 +158,7 @@ class Business:
         return self._dates[day] * DAY_MS + round(hour * _HOUR_MS)
 
     def sign(self, orders: Orders, height: int) -> list[bytes]:
-        """The transactions, for the next blocks above ``height``."""
+        """Sign orders into transactions that are valid for the next blocks above ``height``."""
         network_id, signed = self._consortium.genesis.network_id, []
         for signers, operations in orders.items():
             keys, payer = [self.keys[name] for name in signers], account_named(signers[0])
@@ -221,7 +227,7 @@ class Business:
                 self.books.transfer(day + 1, _ACCOUNTS[_ISSUER], holder, MONEY, units * _COUPON)
 
     def _coupon(self, day: int) -> AnnounceAction:
-        """Announced on this day, recorded on the next, and paid on the one after."""
+        """Return the announcement of a coupon. Its record date is the next day, and it is paid on the day after."""
         salt, bond, dates = day.to_bytes(16, "big"), BONDS[day % len(BONDS)], self._dates[day + 1 : day + 3]
         return AnnounceAction(
             _ACCOUNTS[_ISSUER], salt, ActionKind.INTEREST, bond, 1, MONEY, _COUPON, dates[0], dates[1], GROSS
@@ -304,7 +310,7 @@ def _repo_pairs() -> list[tuple[str, str]]:
 
 
 def _digits(number: int, bases: Sequence[int]) -> Iterator[int]:
-    """Several draws from one random number, which costs less than one call of the generator for each."""
+    """Split one random number into several draws, which is faster than calling the random generator for each."""
     for base in bases:
         number, digit = divmod(number, base)
         yield digit

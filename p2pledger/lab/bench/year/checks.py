@@ -1,4 +1,4 @@
-"""The checks after the last day, against a real node on the run's directory: is the first trade still there, once?"""
+"""Checks after the last day, on a real node, that the first trade can still be found and cannot be entered again."""
 
 from __future__ import annotations
 
@@ -49,7 +49,10 @@ _REPEATED_S: Final = 10.0
 async def check_first_trade(
     directory: Path, scratch: Path, consortium: Consortium, business: Business, progress: Progress, has_retired: bool
 ) -> list[dict[str, Any]]:
-    """One row for each check. The new node gets the folder ``scratch``, which is deleted afterwards."""
+    """Run the checks, and return a row for each.
+
+    The new node uses the folder ``scratch``, which is deleted afterwards.
+    """
     trade, found = business.first_trade, []
     assert trade is not None
 
@@ -92,7 +95,7 @@ async def _timed(check: Callable[[], Awaitable[str]]) -> tuple[str, float]:
 
 @dataclass(frozen=True, slots=True)
 class _FirstTrade:
-    """Each check returns a fault, or an empty string."""
+    """The checks of the first trade. Each returns a fault, or an empty string."""
 
     trade: Trade
     client: Client
@@ -152,7 +155,7 @@ class _FirstTrade:
         return "" if is_right else "it does not show the settlement on day 1"
 
     def _judge(self, steps: Iterable[Step]) -> str:
-        """A trail shows that the trade settled, and on which day."""
+        """Return a fault unless the audit trail shows that the trade settled, and on which day."""
         days = {
             step.time_ms // DAY_MS
             for step in steps

@@ -37,7 +37,7 @@ REPORTS: Final[Mapping[str, Callable[[Past, Reading, int, bytes], Iterable[objec
 
 
 class Indexer:
-    """Runs in a ``Worker``."""
+    """Maintains the index and times the reports. It runs in a ``Worker``."""
 
     def __init__(self, directory: Path) -> None:
         genesis = load_genesis(directory)

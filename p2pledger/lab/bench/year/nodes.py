@@ -53,7 +53,7 @@ def copy_node(source: Path, target: Path, *, with_index: bool) -> None:
 
 @asynccontextmanager
 async def running(directory: Path) -> AsyncIterator[NodeProcess]:
-    """The node of a directory, once it is ready. NodeFailed if it ends before."""
+    """Run the node of a directory, and yield it once it is ready. Raises NodeFailed if it exits before."""
     node = NodeProcess(load_config(directory).name, load_keypair(directory).public_key, directory)
     await node.spawn()
     try:

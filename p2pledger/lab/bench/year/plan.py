@@ -29,7 +29,10 @@ _INDEX_BYTES: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """``trades`` are those of one day. ``measure_every`` 0 means every tenth day, or ten times in a long run."""
+    """The options of a run.
+
+    ``trades`` is per day. ``measure_every`` 0 means every tenth day, or ten times in a long run.
+    """
 
     days: int = 50
     trades: int = 300

@@ -49,7 +49,10 @@ _PAGE: Final = 100
 
 
 def measure_year(plan: Plan, folder: Path, progress: Progress) -> Results:
-    """InvalidInput or BadConfiguration before anything is written; ``run_failed`` if a day goes wrong."""
+    """Play all days, and return the results.
+
+    Raises InvalidInput or BadConfiguration before anything is written, and ``run_failed`` if a day goes wrong.
+    """
     plan.check(folder)
     consortium = consortium_of(plan)
     folder.mkdir(parents=True, exist_ok=True)
@@ -192,7 +195,9 @@ class _Year:
         }
 
     def _question(self, day: int, height: int) -> Question:
-        """One broker asks about itself, the day's first trade and last repo, and a block that settled trades."""
+        """Return the view arguments of one broker: itself, the day's first trade and last repo, and a block that
+        settled trades.
+        """
         trade = self.business.last_trade
         assert trade is not None
         party = account_named(trade.seller)
@@ -222,7 +227,7 @@ class _Year:
         return self._indexer.call(Indexer.time_reports, days, account_named(BROKERS[0]))
 
     def compare(self) -> dict[str, list[Timed]]:
-        """The times of the compared day and of the last, from the copy of the former, in alternating runs."""
+        """Time the compared day, from its copy, and the last day, in alternating runs."""
         earlier, last = self._plan.compared_day, self._plan.days
         if not earlier:
             return {}

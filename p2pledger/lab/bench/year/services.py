@@ -60,7 +60,7 @@ _SECURITIES: Final = tuple(asset_id(f"{isin_of(f'HK{number:09d}')}@CSDC") for nu
 _LISTED, _UNLISTED, _OFFERED, _FUNDED, _COMMON, _RESTRICTED, _POOLED = _SECURITIES
 _OPENING_UNITS, _OPENING_CASH = 10**7, 10**12
 _PRICE, _CENTS = 5 * PRICE_SCALE, 500
-"""Of a unit of any security."""
+"""The price of one unit of any security."""
 _TIMETABLE: Final = ((540, BookPhase.CALL), (570, BookPhase.CONTINUOUS), (900, BookPhase.CLOSED))
 _BOOK: Final = trading.SetBook(
     *(_EXCHANGE, "LISTED", _LISTED, _CASH, PRICE_SCALE // 100, 1),
@@ -80,7 +80,10 @@ def _creation_code(program: Compiled, *arguments: object) -> bytes:
 
 
 class Services:
-    """Each round must be signed before the next one is taken, because a note is named by its transaction."""
+    """Generates the business of the further features.
+
+    Sign each round before taking the next, because a note is named by its transaction.
+    """
 
     def __init__(self, business: Business, genesis: Genesis) -> None:
         self._business, self._books, self._salt, self._genesis = business, business.books, business.salt, genesis
@@ -94,7 +97,7 @@ class Services:
         self._jar_deployment = DeployProgram(_DEALER, self._salt(), "Tip jar", code, abi=abi)
         self._vote = self._cross_trade = b""
         self.questions: dict[str, Question] = {}
-        """By view."""
+        """The arguments for each view, by its name."""
 
     def opening(self) -> Iterator[Orders]:
         """The set-up, in steps that depend on each other."""
@@ -182,7 +185,7 @@ class Services:
         self._ask("investor", "board negotiations", security=_UNLISTED, party=_INVESTOR)
 
     def _offering(self, day: int) -> _Steps:
-        """Two investors each ask for all of it, and get half."""
+        """An offering in which two investors each ask for the whole amount, and get half."""
         closes_ms = self._business.time_ms(day, 11)
         made = offerings.OpenOffering(
             *(_COMPANY, self._salt(), _OFFERED, 100, _PRICE, _CASH, closes_ms, f"S-{day}"), offerings.Method.PRO_RATA
@@ -194,7 +197,7 @@ class Services:
         self._ask("company", "offerings offering subscriptions", security=_OFFERED, offering=made.id)
 
     def _campaign(self, day: int) -> _Steps:
-        """Its investor releases the money of the only milestone."""
+        """A campaign whose investor releases the money of its only milestone."""
         closes_ms = self._business.time_ms(day, 11)
         terms = _FUNDED, 10, _PRICE, _CASH, 10 * _CENTS, closes_ms, closes_ms, f"C-{day}", 20
         made = offerings.OpenCampaign(

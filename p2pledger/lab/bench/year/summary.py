@@ -27,7 +27,10 @@ _TABLE_NAMES: Final = {
 
 
 def rows_of(days: Sequence[_Day]) -> list[dict[str, Any]]:
-    """The days with a snapshot, and the newest day. A day is kept only if its holdings were right."""
+    """Return the rows of the days with a snapshot, and of the newest day.
+
+    A day is stored only if its holdings were right.
+    """
     return [
         {**{name: _rounded(day.get(name)) for name in _COLUMNS}, "correct": True}
         for day in days
@@ -40,7 +43,7 @@ def _rounded(value: float | None) -> float | None:
 
 
 def summary_of(plan: Plan, days: Sequence[_Day], compared: Mapping[str, Sequence[Timed]]) -> dict[str, Any]:
-    """``compared`` has the times of the compared day and of the last one."""
+    """Return the run's summary. ``compared`` has the times of the compared day and of the last one."""
     trades = plan.days * plan.trades
     summary: dict[str, Any] = {
         "validator_peak_mib": round(days[-1]["validator_peak_mib"], 1),
@@ -82,7 +85,10 @@ def _compared(figure: str, before: float, after: float) -> dict[str, Any]:
 
 
 def _retired_trade(plan: Plan, days: Sequence[_Day]) -> dict[str, float]:
-    """While the duplicate window fills, as many trades retire each day as enter. All growth is then their cost."""
+    """Return the storage cost of a retired trade.
+
+    While the duplicate window fills, as many trades retire each day as enter, so they cause all growth.
+    """
     full = date.fromisoformat(days[0]["date"]) + timedelta(plan.duplicate_window_days)
     filling = [day for day in days[plan.steady_day - 1 :] if date.fromisoformat(day["date"]) < full]
     if not plan.retention_days or len(filling) < 2:

@@ -1,4 +1,4 @@
-"""Times that can be compared on a machine whose speed varies: the best of several, taken in alternating runs."""
+"""Timing on a machine whose speed varies: the best of several measurements, in alternating runs."""
 
 from __future__ import annotations
 
@@ -9,12 +9,17 @@ from typing import Final
 
 _MIN_ROUNDS: Final = 3
 _MIN_S, _MAX_S = 0.01, 20.0
-"""For each call: short ones are repeated for at least so long, and long ones get no new round after this time."""
+"""The time limits for timing one call: a short call is repeated for at least the first, and a long one starts no new
+round after the second.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Timed:
-    """A view or report. ``rows`` are those that a view read or a report listed. ``refusal`` is a view's error code."""
+    """The timing of a view or report.
+
+    ``rows`` counts the rows that a view read or a report listed. ``refusal`` is a view's error code.
+    """
 
     cpu_ms: float
     rows: int
@@ -23,7 +28,7 @@ class Timed:
 
 
 def best_ms(calls: Sequence[Callable[[], object]]) -> list[float]:
-    """The least processor time of each call."""
+    """Return the least processor time of each call, in milliseconds."""
     best_s, spent_s, rounds = [float("inf")] * len(calls), 0.0, 0
     while spent_s < len(calls) * (_MAX_S if rounds < _MIN_ROUNDS else _MIN_S):
         for at, call in enumerate(calls):

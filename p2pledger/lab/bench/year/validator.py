@@ -65,11 +65,14 @@ class Work:
     """The number of trades settled by the bulk path."""
     settlement_height: int = 0
     most_settled: int = 0
-    """Of the first block that settled the most trades in bulk."""
+    """The record of the block that settled the most trades in bulk; the first such block on a tie."""
 
 
 class Validator:
-    """Runs in a ``Worker``. Every refusal and every error in the node's log ends the run with ``run_failed``."""
+    """The benchmark's validator, which runs in a ``Worker``.
+
+    Any refusal or logged error ends the run with ``run_failed``.
+    """
 
     def __init__(self, directory: Path) -> None:
         genesis, keypair, name = load_genesis(directory), load_keypair(directory), load_config(directory).name
@@ -98,7 +101,7 @@ class Validator:
         return self._node.final_height
 
     def submit(self, transactions: Sequence[bytes]) -> None:
-        """Return when all are final."""
+        """Submit transactions, and return when all are final."""
         node, self._submitted = self._node, transactions
         wanted, deadline_ms = node.transactions_final + len(transactions), self._now_ms + _FINAL_WITHIN_MS
         self._obey(node.submit(1, 1, tuple(transactions), self._now_ms))
@@ -189,12 +192,15 @@ class Validator:
         }
 
     def write_snapshot(self) -> int:
-        """Return its size in bytes."""
+        """Write a snapshot, and return its size in bytes."""
         block, version = self._node.final_block, self._node.final_version
         return self._snapshots.write(block.height, block.id, version.root(), export_chunks(version)).stat().st_size
 
     def time_views(self, question: Question, earlier: tuple[Path, Question] | None = None) -> dict[str, list[Timed]]:
-        """On the final state. With ``earlier``, first on the newest snapshot of that directory, in alternating runs."""
+        """Time the views on the final state.
+
+        With ``earlier``, time them first on that directory's newest snapshot, in alternating runs.
+        """
         states = [(self._node.final_version, self._node.final_block, question)]
         if earlier is not None:
             states.insert(0, (*self._state_in(earlier[0]), earlier[1]))

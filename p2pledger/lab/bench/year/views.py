@@ -16,10 +16,10 @@ from p2pledger.primitives.codec import Value
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """The reader's key, and arguments by their name in a view's schema. Others get the least value of their kind.
+    """The reader's key, and the views' arguments by name. A missing argument gets the least value of its type.
 
-    A name with its view's name and a dot before it counts for that view alone. ``others`` replace the question for
-    their views.
+    A name of the form ``view.argument`` applies to that view alone. ``others`` replace the whole question for their
+    views.
     """
 
     reader: bytes

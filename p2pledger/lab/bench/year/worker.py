@@ -1,4 +1,4 @@
-"""An object in a process of its own, so that its memory is measured alone. Calls travel pickled over two pipes."""
+"""Runs an object in its own process, so that its memory is measured alone. Calls are pickled over two pipes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _Arguments = ParamSpec("_Arguments")
 
 
 class Worker(Generic[_Object]):
-    """The process ends with ``close``, or when this one is gone."""
+    """A handle on the worker process, which ends with ``close`` or when its parent exits."""
 
     def __init__(self, kind: Callable[[Path], _Object], directory: Path) -> None:
         self._process = start_child(module_command(__name__))
@@ -41,7 +41,10 @@ class Worker(Generic[_Object]):
         *arguments: _Arguments.args,
         **keywords: _Arguments.kwargs,
     ) -> _Result:
-        """Call a method there. P2PLedgerError as it raised it, or ``run_failed`` if the process has ended."""
+        """Call a method in the worker process.
+
+        Re-raises its P2PLedgerError, or raises ``run_failed`` if the process has ended.
+        """
         result: _Result = self._ask((method, arguments, keywords))
         return result
 

@@ -43,7 +43,9 @@ class Act(NamedTuple):
 
 
 def holdings(way: Way, seed: int) -> Counter[Position]:
-    """What the traders are given: the least that their trades need, the brokers' cover, and gains to pay over."""
+    """Return the traders' opening holdings: the minimum for their trades, the brokers' cover, and the gains that they
+    must pay over.
+    """
     given = Counter(funding_for(way.batches(seed)))
     given.update({(MONEY, way.account(broker)): plan.COVER for broker in plan.BROKERS})
     given.update({(MONEY, account): gain for account, gain in way.gains(seed).items()})
@@ -52,7 +54,7 @@ def holdings(way: Way, seed: int) -> Counter[Position]:
 
 
 def stages(seed: int) -> Iterator[list[Act]]:
-    """Each stage needs those before it."""
+    """Yield the set-up transactions in stages. Each stage needs those before it."""
     assets = [
         Define(MONEY, AssetKind.MONEY, plan.DECIMALS, BANK, "Renminbi"),
         Define(SHARE, AssetKind.SECURITY, 0, DEPOSITORY, "Sample share"),
@@ -77,7 +79,10 @@ def _market(way: Way, seed: int) -> Iterator[Operation]:
 
 
 def _trader(way: Way, trader: str) -> Act:
-    """A broker is kept by the depository and has its credit from the bank. A fund has both from its broker."""
+    """Return a trader's set-up.
+
+    A broker has custody at the depository and credit from the bank. A fund has both from its broker.
+    """
     account = way.account(trader)
     operations: list[Operation]
     if trader in plan.BROKERS:

@@ -1,6 +1,6 @@
-"""Who trades what, and when each way of settling should move it.
+"""The day's trades, and when each settlement model (``Way``) should settle them.
 
-Each way is a market with its own copy of every trader, so that all four run on one ledger and share no holding.
+Each model is a market with its own copy of every trader, so that all four run on one ledger and share no holding.
 """
 
 from __future__ import annotations
@@ -45,7 +45,10 @@ def price_at(minute: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """``days`` lie between trade and settlement. A way without ``closes`` is gross."""
+    """A settlement model.
+
+    ``days`` lie between the trade date and the settlement date. Without ``closes`` it is gross.
+    """
 
     name: str
     market: str
@@ -59,7 +62,10 @@ class Way:
         return account_named(self.member(trader))
 
     def trades(self, seed: int) -> list[Trade]:
-        """The same for every way. Venues take turns, and the failing broker buys more than it sells."""
+        """Return the day's trades, which are the same for every model.
+
+        Venues take turns, and the failing broker buys more than it sells.
+        """
         dice, trades = random.Random(seed), []
         traders = [name for name in TRADERS if name != LATE]
 
@@ -77,7 +83,10 @@ class Way:
         return trades
 
     def batches(self, seed: int) -> Iterator[list[Trade]]:
-        """What should settle together, in order. Nothing of the failing broker settles after noon."""
+        """Yield the groups of trades that should settle together, in order.
+
+        No trade of the failing broker settles after noon.
+        """
         *trades, late = self.trades(seed)
         failing = self.account(FAILING)
         kept = [each for each in trades if self._due(each) < NOON or failing not in (each.seller, each.buyer)]

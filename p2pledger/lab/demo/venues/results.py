@@ -42,7 +42,7 @@ class Result(NamedTuple):
 
 
 async def result_of(client: Client, way: Way, seed: int, sent: Sequence[Sent], rows: Mapping[bytes, bytes]) -> Result:
-    """``rows``: the table of instructions."""
+    """Return the result of one settlement model. ``rows`` is the table of instructions."""
     failing, late = way.account(plan.FAILING), way.account(plan.LATE)
     losses = (await client.losses(way.market, failing)).statement
     penalties = (await client.penalties(late)).statement.lines
@@ -104,7 +104,10 @@ async def _cash_netted(client: Client, way: Way) -> int:
 async def _wrong_holdings(
     client: Client, way: Way, seed: int, settled: Sequence[Trade], payments: Sequence[tuple[bytes, bytes, int]]
 ) -> list[str]:
-    """``payments``: payer, payee and amount of the claims, gains and penalties that were paid."""
+    """Return the holdings that are wrong.
+
+    ``payments`` has the payer, payee and amount of the paid claims, gains and penalties.
+    """
     due = opening.holdings(way, seed)
     due.update(nets_of(settled))
     for payer, payee, amount in payments:

@@ -46,7 +46,10 @@ _LOOK_AGAIN_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """``ways`` and ``failures`` go by the name of the way. Amounts are in smallest units of the currency."""
+    """The day's report.
+
+    ``ways`` and ``failures`` are by settlement model. Amounts are in smallest units of the currency.
+    """
 
     trades: int
     currency: str
@@ -87,7 +90,10 @@ async def played(
 
 
 class _Days:
-    """One session sends for everybody, so transactions keep their order: gross funding has nothing to spare."""
+    """Plays the days.
+
+    One session sends for everybody, to keep the order of transactions, since gross funding has no slack.
+    """
 
     def __init__(self, cluster: Cluster, client: Client, view: View, seed: int) -> None:
         self._cluster, self._client, self._view, self._seed = cluster, client, view, seed
@@ -122,7 +128,7 @@ class _Days:
         self._view.say(f"{self._clock}  {sentence}")
 
     async def _go_to(self, day: int, minute: int) -> None:
-        """Sets the clocks, and tells the cycles that this closes."""
+        """Set the clocks, and report the cycles that close as a result."""
         self._clock = f"T+{day} {minute // 60:02}:{minute % 60:02}"
         time_ms = (self._trade_day + day) * DAY_MS + 60_000 * minute
         self._cluster.advance(timedelta(milliseconds=max(0, time_ms - self._now_ms())))
@@ -145,7 +151,7 @@ class _Days:
         raise P2PLedgerError(f"the tasks due at {self._clock} did not finish within {_PATIENCE_S:g} s", code="timeout")
 
     async def _send(self, acts: Sequence[Act]) -> int:
-        """Returns the milliseconds until all were final."""
+        """Send transactions, and return the milliseconds until all were final."""
         signed = []
         for signers, operations in acts:
             draft = await self._client.draft(operations, account_named(signers[0]))

@@ -40,9 +40,12 @@ __all__ = ["FORGER", "PRIVATE_CHAIN", "TWINS", "VILLAINS", "disguise", "villains
 
 TWINS: Final = "twins"
 PRIVATE_CHAIN: Final = "private chain"
-"""Unchanged nodes that disconnect together, extend their own chain, and return. Only ``sim/attacks.py`` uses it."""
+"""The attack by unchanged nodes that disconnect together, extend their own chain, and return.
+
+Only ``sim/attacks.py`` uses it.
+"""
 FORGER: Final = "forger"
-"""Only ``sim/attacks.py`` uses it, so that the seeds of random runs keep their scenarios."""
+"""The name of ``Forger``. Only ``sim/attacks.py`` uses it, so that the seeds of random runs keep their scenarios."""
 _ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
 _VOTING: Final[dict[str, type[Villain]]] = {
     "equivocator": Equivocator,
@@ -65,7 +68,7 @@ VILLAINS: Final[dict[str, dict[str, type[Villain]]]] = {
     "dpos": _ANYWHERE | _PRODUCING | {"equivocator": DoubleProducer, "selfish": SelfishMiner, "grinding": Grinder},
     "poa": _ANYWHERE | _PRODUCING | {"equivocator": DoubleProducer, "selfish": SelfishMiner},
 }
-"""engine -> name -> who it is; twins, who are under every engine, need no disguise"""
+"""The Byzantine wrappers by engine and name. Twins apply to every engine, and need no wrapper."""
 
 
 def villains_of(engine: str) -> tuple[str, ...]:

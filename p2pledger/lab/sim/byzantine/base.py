@@ -45,7 +45,7 @@ class Villain:
         self.sessions: dict[int, bytes] = {}
         """session -> node key, of the other validators"""
         self.epoch = 0
-        """the newest epoch that anybody spoke of"""
+        """The newest epoch in any message so far."""
         self.deviations = 0
         """How often it has withheld, changed or added messages."""
 

@@ -39,9 +39,8 @@ _KINDS: Final = (VoteKind.NOTARISE, VoteKind.FINALISE)
 class Impersonator(Villain):
     """Forges votes and certificates in the names of other validators.
 
-    It fills the places of others with votes under its own signature or under none that holds, and shows certificates
-    whose quorum is itself, over and over, or others who never signed. (That it also tries to open sessions with hellos
-    of others that it kept, see ``p2pledger.lab.sim.impostor``.)
+    It sends votes for others with its own signature or an invalid one. It sends certificates that repeat its own
+    signature, or name validators who never signed. Its replayed handshakes are in ``p2pledger.lab.sim.impostor``.
     """
 
     def add(self, heard: Received) -> Iterable[Effect]:

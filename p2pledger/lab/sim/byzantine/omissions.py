@@ -28,14 +28,14 @@ __all__ = ["Nuller", "Silent", "Withholder"]
 
 
 class Silent(Villain):
-    """Hears everything and says nothing to other validators."""
+    """Receives everything, and sends nothing to other validators."""
 
     def answer(self, send: Send) -> Iterable[Effect]:
         return ()
 
 
 class Withholder(Villain):
-    """Votes and proposes, but keeps its data to itself and answers no question for any."""
+    """Votes and proposes, but withholds its data and answers no request for any."""
 
     _KEPT: Final = (BatchMessage, BatchForLeader, Chain, Branch)
 
@@ -47,7 +47,7 @@ class Withholder(Villain):
 
 
 class Nuller(Villain):
-    """Wants every view to end without a block: it proposes nothing, agrees to nothing, and nullifies at once."""
+    """Tries to end every view without a block: it proposes nothing, supports nothing, and nullifies at once."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)

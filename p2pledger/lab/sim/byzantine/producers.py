@@ -76,10 +76,10 @@ class Producer(Villain):
 
 
 class SelfishMiner(Producer):
-    """Keeps its own blocks to itself, and shows them when that costs the others most (Eyal and Sirer, 2014).
+    """Withholds its own blocks, and releases them when that costs the others most (Eyal and Sirer, 2014).
 
-    While it leads by two or more it shows one block for each of theirs; when its lead shrinks to one it shows all and
-    wins what they did since; what is behind them is not worth showing.
+    While it leads by two or more, it releases one block for each of theirs. When its lead shrinks to one, it releases
+    all and orphans their blocks. If it falls behind, it releases nothing.
     """
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
@@ -125,7 +125,7 @@ class SelfishMiner(Producer):
 
 
 class DoubleProducer(Producer):
-    """Seals two blocks in each of its slots and shows them to different halves: nothing is at stake for it."""
+    """Seals two blocks in each of its slots, and sends them to different halves: the nothing-at-stake attack."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
@@ -146,7 +146,7 @@ class DoubleProducer(Producer):
 
 
 class BlockForger(Producer):
-    """Changes the blocks of others and shows them as theirs, as its own, in old slots and in slots to come."""
+    """Alters others' blocks, and sends them as theirs or as its own, in past and future slots."""
 
     def add(self, heard: Received) -> Iterable[Effect]:
         block = self.heard_block(heard)
@@ -241,8 +241,8 @@ class Grinder(Producer):
     """Skips its own slot when the randomness that its block would produce is unfavourable.
 
     Under pos it counts the lots that its stakes would win some blocks later with the modifier that its block makes, and
-    keeps a block back that makes fewer than the average. Under dpos it looks at the order of the next round with its
-    secret and without it, and withholds it if it would come later. ``tried`` and ``kept`` say how often.
+    withholds a block that gives fewer than the average. Under dpos it looks at the order of the next round with its
+    secret and without it, and withholds it if it would come later. ``tried`` and ``kept`` count these decisions.
     """
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:

@@ -79,8 +79,8 @@ _OWN_FAULTS: Final = ("exception", "disk", "livelock")
 def judge_beyond(evidence: Evidence) -> list[Violation]:
     """Return the violations of the properties that must hold even when the adversary exceeds the engine's threshold.
 
-    No honest node breaks its own word, contradicts its votes, overfills its queues or runs into an exception, and two
-    ledgers raise the alarm.
+    No honest node may retract a final block, contradict its votes, overfill its queues or raise an exception. A fork
+    must raise the alarm.
     """
     found = [violation for violation in _breaches(evidence) if violation.checker in _OWN_FAULTS]
     for name, check in (("alarm", check_alarm), ("votes", check_votes), ("bounds", check_bounds)):

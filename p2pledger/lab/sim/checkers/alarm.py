@@ -1,7 +1,7 @@
-"""Alarm: where the adversary is greater than an engine survives, two ledgers are possible, but never silently.
+"""Alarm: an adversary above the engine's threshold may cause a fork, but never a silent one.
 
-If two honest nodes, or one node twice, called different blocks final at a height, then by the end of the run somebody
-honest has stopped with *finality violated*: the network was whole again, and the proof went around.
+Suppose that two honest nodes, or one node twice, finalised different blocks at a height. Then some honest node must
+have stopped with *finality violated* by the end of the run, since the healed network spreads the proof.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """An independent reference ledger, written from docs/reference/protocol alone.
 
-Plain dictionaries, one transaction after the other, no tree, no shortcuts. ``replay`` reads the final chain from its
-bytes and computes every receipt, every state root and every receipts root on its own.
+It uses plain dictionaries, and executes one transaction after another without optimisation. ``replay`` reads the final
+chain from its bytes, and computes every receipt, state root and receipts root.
 
-Market business is checked by ``debts.py``. In a run that has some, this ledger takes the outcomes of those transactions
-and the state roots from the evidence, and still computes all other receipts, the fees and the elections. Business that
-may use any operation can change all of these; then the ledger follows only the validators and the rules version.
-The table SHARED, in which later rules versions keep indexes, is always taken from the evidence.
+``debts.py`` checks market business. In a run with such business, this ledger takes the outcomes of those transactions
+and the state roots from the evidence. It still computes all other receipts, the fees and the elections. If the business
+may use any operation, these can change too, and the ledger tracks only the validators and the rules version. The table
+SHARED, where later rules versions keep indexes, always comes from the evidence.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LOOKALIKES, OFFERS, SHARED = 22, 34, 63
 ESCROWED, EXPIRY = 3, b"\x03"
 USED, LATE, SELF_TRADE = 51, 55, 57
 NAMED = {LATE: "expiry of the offer"}
-"""The rules that are named with a receipt."""
+"""The rule names that a receipt carries, by its code."""
 LOOKS_LIKE = {"0": "o", "1": "l", "i": "l", "|": "l"}
 WHOLE = 65535
 OK, EXPIRED, TOO_FAR, DUPLICATE, FEE, UNAUTHORISED, NO_ACCOUNT, NO_ASSET, NO_FREE, NO_LOCKED = range(10)
@@ -54,7 +54,7 @@ def digest(*parts: bytes) -> bytes:
 
 
 def list_root(leaves: list[bytes]) -> bytes:
-    """RFC 9162, section 2.1.1, as it stands there."""
+    """Return the Merkle root, exactly as in RFC 9162, section 2.1.1."""
     if not leaves:
         return digest()
     if len(leaves) == 1:
@@ -98,7 +98,7 @@ def alone(key: bytes) -> tuple[Any, ...]:
 
 
 def remembered(height: int, code: int, operation: int) -> bytes:
-    """A row of REPLAY: of version 2 where a rule is named."""
+    """Return a row of REPLAY. It has version 2 if a rule is named."""
     if code in NAMED:
         return pack([2, height, code, operation, NAMED[code]])
     return pack([1, height, code, operation])
@@ -189,11 +189,11 @@ class Books:
         return View(self.stakes, frozenset(key for key, _ in self.reports), self.seats[0])
 
     def seats_of(self, epoch: int) -> tuple[Any, ...]:
-        """The validators of an epoch: those that were seated last, up to it."""
+        """Return the validators of an epoch: the latest set seated up to it."""
         return self.seats[max(number for number in self.seats if number <= epoch)]
 
     def epoch_of(self, height: int) -> int:
-        """Of simplex; the chain family has one epoch only."""
+        """Return the simplex epoch of a height. The chain engines have only one epoch."""
         return (height - 1) // int(self.parameters[18]) if self.engine == "simplex" else 0
 
     # Rows
@@ -369,7 +369,7 @@ class Books:
         return OK, 0
 
     def _apply(self, code: int, *fields: Any) -> int:
-        """One operation; the code of its failure, 0 if it was done."""
+        """Apply one operation. Return its failure code, or 0 on success."""
         if code == 1:
             source, target, asset, amount = fields
             for fault, is_wrong in (
@@ -479,7 +479,7 @@ class Books:
         return OK
 
     def _apply_native(self, code: int, *fields: Any) -> int:
-        """pay, stake, unstake."""
+        """Apply ``pay``, ``stake`` or ``unstake``."""
         if code == 9:
             source, target, amount = fields
             for fault, is_wrong in (
@@ -515,7 +515,7 @@ class Books:
         return OK
 
     def _apply_seats(self, code: int, *fields: Any) -> int:
-        """set_finality, set_validators, report."""
+        """Apply ``set_finality``, ``set_validators`` or ``report``."""
         now = self.epoch_of(self.height)
         if code == 12:
             self._set(self.finality, *fields)
@@ -556,7 +556,7 @@ class Books:
         return OK
 
     def _seat(self, epoch: int, signer: int) -> bytes | None:
-        """The key of a signer, as far as the validators of the epoch are fixed."""
+        """Return a signer's key; None unless the epoch's validators are fixed and include it."""
         if epoch > self.epoch_of(self.height) + 1 or signer >= len(self.seats_of(epoch)):
             return None
         key: bytes = self.seats_of(epoch)[signer][0]
@@ -565,7 +565,7 @@ class Books:
     # The state (docs/reference/protocol/state.md)
 
     def tables(self) -> list[list[tuple[bytes, bytes]]]:
-        """The rows of the tables, as they must stand in the state of a node."""
+        """Return the rows of each table, as a node's state must have them."""
         rows = [
             [(number.to_bytes(2, "big"), pack([1, value])) for number, value in enumerate(self.parameters, 1)],
             [(account, pack([1, flags, policy])) for account, (flags, policy) in self.accounts.items()],
@@ -601,7 +601,7 @@ class Books:
         return [sorted(table) for table in rows]
 
     def staked(self) -> dict[bytes, tuple[int, int]]:
-        """What stands behind each key: the sum and the number of its stakes."""
+        """Return, for each key, the sum and the number of its stakes."""
         amounts: dict[bytes, list[int]] = {}
         for _, amount, _, key in self.stakes.values():
             amounts.setdefault(key, []).append(amount)
@@ -651,7 +651,7 @@ def seats_hash(seats: tuple[Any, ...]) -> bytes:
 
 
 def replay(evidence: Evidence) -> History:
-    """Read the final chain (the first claim at each height; agreement is another checker's) and execute it."""
+    """Execute the final chain, taking the first claim at each height. Another checker tests agreement."""
     history = History(Books(evidence.genesis))
     books, faults = history.books, history.faults
     genesis_time_ms, is_simplex = books.genesis_time_ms, books.engine == "simplex"

@@ -1,4 +1,4 @@
-"""Bounds: no queue, pool or lane held more than its stated limit, at any moment that was looked at."""
+"""Bounds: no queue, pool or lane exceeded its stated limit at any sampled moment."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Certificates: every one that an honest node kept was signed by a quorum of distinct validators of its epoch.
 
 The check is independent of the product: signers are counted once each, more than two thirds of the weight are needed,
-and libsodium verifies every signature. Two certificates that cannot both be true are a matter of agreement; that each
-of them is sound is a matter of this file.
+and libsodium verifies every signature. This file checks each certificate alone; conflicts between certificates belong
+to the agreement checker.
 """
 
 from __future__ import annotations

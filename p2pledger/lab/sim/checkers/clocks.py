@@ -12,7 +12,7 @@ from p2pledger.lab.sim.evidence import Evidence
 
 PARENT, TIME = 5, 6
 SKEW_MS = 1_000
-"""More than the steady clocks of two machines differ."""
+"""An upper bound on the difference between two machines' steady clocks."""
 
 
 def check_clocks(evidence: Evidence) -> list[str]:

@@ -1,9 +1,9 @@
-"""Conservation: nothing is created or lost on the way, neither by the blocks nor in the rows of any honest node.
+"""Conservation: no units are created or lost, either by the blocks or in any honest node's rows.
 
-Two recounts. Of the final blocks: what they issue less what they redeem is what the reference ledger holds. Of the rows
-of each node's newest state: what the assets say is in circulation, and what has come from other registers less what has
-gone there, is what the holdings hold; what goes out of a register of an instrument comes into another; and the locked
-part of each holding is the sum of its locks and encumbrances.
+In the final blocks, issues less redemptions must equal the reference ledger's holdings. In each node's newest state,
+three sums must match. The holdings equal the units in circulation, plus arrivals from other registers, less departures.
+An instrument's departures from one register arrive in another. The locked part of each holding is the sum of its locks
+and encumbrances.
 """
 
 from __future__ import annotations

@@ -40,9 +40,9 @@ _LATE, _ENDED, _DEFAULTED = 2, 3, 5
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 1_440 * _MINUTE_MS
 _RETRY_MS: Final = 10 * _MINUTE_MS
-"""A party that has had its units for so long at the cut-off is not at fault."""
+"""The retry allowance. A party that has had its units this long at the cut-off is not at fault."""
 _OUTAGE_MS: Final = 31 * _MINUTE_MS
-"""So long without a block over a cut-off is an outage, whenever the last task ran."""
+"""The gap between blocks over a cut-off that counts as an outage, whenever the last task ran."""
 _SECURITY_RATE: Final = Fraction(5, 100_000)
 """Half a basis point a day: the category ``other``."""
 
@@ -52,7 +52,7 @@ _Holder = tuple[bytes, bytes]
 
 @dataclass(slots=True)
 class _Loan:
-    """``events`` are the unpaid ones: (day, amount to the lender, principal before it)."""
+    """A loan. ``events`` are the unpaid ones: (day, amount to the lender, principal before it)."""
 
     lender: bytes
     borrower: bytes
@@ -92,7 +92,10 @@ class _Loan:
 
 
 class MarketBooks:
-    """``enter`` takes the final blocks in order and yields their faults. ``counts`` says what there was to check."""
+    """The independent books.
+
+    ``enter`` takes the final blocks in order and yields their faults. ``counts`` says how much was checked.
+    """
 
     def __init__(self, names: dict[bytes, str]) -> None:
         self.counts: Counter[str] = Counter()

@@ -1,13 +1,12 @@
 """Delivery: each submission gets one outcome, and a client's status updates come in a possible order.
 
-That a transaction is settled comes in a session as often as it was handed in there, and no oftener; what is told must
-be true besides (that is for validity to say). A client that follows its orders hears in a session, in this order:
+A session gets *settled* once for each submission of a transaction in it. The validity checker tests that the outcome is
+true. A client that follows its orders gets these updates in a session:
 
     pending (1)  ->  reverted (2)  ->  pending ...  ->  confirmed (3)  ->  settled
 
-with any of them left out at the beginning, and *pending* again where it stands in another block. *Confirmed* is not
-taken back where no asset has a policy of its own, for then it means final; and after *settled* there is nothing more to
-say.
+Any initial updates may be missing, and *pending* repeats if the transaction moves to another block. Unless an asset has
+its own finality policy, *confirmed* means final and is never retracted. Nothing follows *settled*.
 """
 
 from __future__ import annotations

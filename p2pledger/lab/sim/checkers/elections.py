@@ -1,8 +1,8 @@
 """A reference implementation of producer selection, written only from docs/reference/protocol/chain-engines.md and
 consensus.md.
 
-Each class keeps the rows of one engine in plain numbers, says whether a block is by somebody who may produce it, and
-follows it. Nothing is shared with the ledger or the engines, so one mistake would have to be made twice.
+Each class keeps the rows of one engine in plain numbers, checks that a block's producer was eligible, and applies the
+block. Nothing is shared with the ledger or the engines, so one mistake would have to be made twice.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def wide(number: int, size_bytes: int = 8) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What an election reads of the books before a block."""
+    """The part of the books before a block that an election reads."""
 
     stakes: dict[bytes, tuple[bytes, int, int, bytes]]
     """stake -> (account, amount, since_height, key)"""
@@ -51,11 +51,11 @@ class Election(Protocol):
         ...
 
     def fault(self, header: Any, view: View) -> str | None:
-        """What is wrong with the producer of this block, in words."""
+        """Return why this block's producer was not eligible; None if it was."""
         ...
 
     def follow(self, header: Any, view: View) -> None:
-        """Keeps the rows for this block."""
+        """Update the rows for this block."""
         ...
 
 
@@ -346,7 +346,10 @@ def _confirmed(header: Any) -> range:
 
 
 def _statement(data: bytes) -> Any:
-    """The fields of a vote (7), or a header and its seal (2). ValueError and its like for anything else."""
+    """Decode the fields of a vote (7), or a header and its seal (2).
+
+    Raises ValueError or a similar error for anything else.
+    """
     if len(data) > 1024:
         raise ValueError("a signed message is too long")
     try:

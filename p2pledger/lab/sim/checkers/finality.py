@@ -1,7 +1,6 @@
-"""Finality: a block that a node called final stays final there, whatever it learns, crashes and restarts included.
+"""Finality: a block that a node has finalised stays final there, even across crashes and restarts.
 
-What each honest node claimed in its life, read in the order of heights, is one chain: one block a height, each the
-parent of the next.
+All blocks that an honest node ever finalised form one chain: one block per height, each the parent of the next.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Progress: once the network is whole and all honest nodes run, every order comes to an end and nobody stays behind."""
+"""Progress: once the network is healed and all honest nodes run, every order gets an outcome and
+every node catches up.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Storage: a start finds everything that the store has acknowledged, and in the end no damage is left.
+"""Storage: a restarting node finds everything that the store has acknowledged, and in the end no damage is left.
 
 A node may lack votes only below its pruned views, or if it knows that it must not vote. It may lack final blocks only
 below a whole snapshot, and only as far as its settings allow.

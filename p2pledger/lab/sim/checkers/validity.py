@@ -16,7 +16,10 @@ __all__ = ["check_validity"]
 
 _BY_ASSET = (2, 3, 4)
 _WITHOUT_MARKET = (0, 1, 5, 6, 7, 9, 10, 11, 12, 13, 14)
-"""Beside market business, the reference ledger knows these tables whole, and its own assets in the others above."""
+"""The tables that the reference ledger knows in full when market business runs.
+
+In the other tables above, it knows only its own assets.
+"""
 _OF_SEATS = (7, 13)
 
 
