@@ -60,7 +60,7 @@ COLD_US: Final = 1_000
 """The first part of the work after a wake-up, which runs with cold caches."""
 _TURN_US: Final = 5_000
 _WORKERS: Final = 2
-"""The number of workers. It and the next constant mirror the limits of ``server/driver.py``."""
+"""The number of workers. It and ``_TURN_US`` mirror the limits of ``server/driver.py``."""
 _SLICE_US: Final = 3_000
 """Time for which a thread keeps a core that another one wants."""
 _TRANSFER_EVERY_US: Final = 200_000

@@ -65,7 +65,7 @@ class Work:
     """The number of trades settled by the bulk path."""
     settlement_height: int = 0
     most_settled: int = 0
-    """The record of the block that settled the most trades in bulk; the first such block on a tie."""
+    """The most trades that one block settled in bulk. ``settlement_height`` is the first such block."""
 
 
 class Validator:

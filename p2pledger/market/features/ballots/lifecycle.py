@@ -1,12 +1,13 @@
-"""The life of a vote: its holders are recorded, it opens, it closes, and it retires.
+"""The lifecycle of a vote: its holders are recorded, it opens, it closes, and it retires.
 
 Corporate actions record the holders (``conditions/corporate_actions.py``), in one *record* for each class and register.
-A record's identifier is the vote's stem and the asset. When a record is complete, a task goes through its ``Entitled``
-rows: it strikes out the issuer's shares, adds up the others, and indexes the customers of omnibus accounts. The vote
-opens after the last record. From then on it reads no holding, so sales, splits and mergers change nobody's votes.
+A record's identifier joins the asset to the vote's stem (the first half of its identifier). When a record is complete,
+a task reads its ``Entitled`` rows. It excludes the issuer's shares, sums the others, and indexes the customers of
+omnibus accounts. The vote opens after the last record. From then on it reads no holding, so sales, splits and mergers
+change nobody's votes.
 
-From rules version 6 on, that task also restates the rows of other registers in the units of the asset that the vote
-names, because a split may have reached only some of the registers.
+From rules version 6 on, that task also converts the rows of other registers to the units of the vote's asset, because a
+split may have reached only some of the registers.
 """
 
 from __future__ import annotations

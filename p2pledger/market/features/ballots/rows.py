@@ -27,12 +27,12 @@ INSTRUMENT: Final = 12
 
 class VoteStatus(IntEnum):
     CALLED = 0
-    """The holders of record are not known yet."""
+    """The vote is called, and its holders of record are not known yet."""
     OPEN = 1
     CLOSED = 2
     WITHDRAWN = 3
     VOID = 4
-    """The votes of a class do not fit in 64 bits."""
+    """The vote is void, because the votes of a class do not fit in 64 bits."""
 
 
 class Capacity(IntEnum):
@@ -94,7 +94,7 @@ class Tally(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ballot(PartRow):
-    """The standing ballot, under the vote, a voter and the index of a class. ``votes`` has a number for each choice."""
+    """A voter's current ballot, keyed by vote, voter and class index. ``votes`` has a number for each choice."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 113

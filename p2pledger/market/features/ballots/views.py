@@ -52,7 +52,10 @@ BALLOTS_PAGE: Final = 200
 MAX_SCANNED: Final = 2_000
 """The limit on voters scanned for one page. All of them may be hidden from the reader."""
 MAX_VOTERS: Final = 200
-"""Any holder can appoint a party as its proxy, so the tasks of one vote look at no more voters than this."""
+"""The most voters that the tasks of one vote examine.
+
+Any holder can appoint a party as its proxy, so there may be many.
+"""
 
 
 def _vote_named(read: Reading, fields: Fields) -> VoteRow:

@@ -64,8 +64,8 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 EXPIRED: Final = "expired"
 """The reason of the cancellation by which the journal records an expiry."""
 IMPORT_DAYS: Final = 30
-"""How many days an expiry waits for an unfinished import, which its journal entry would end. After that, recording the
-expiry is left to the import.
+"""The days for which an expiry waits for an unfinished import, since its journal entry would end the import. After
+that, recording the expiry is left to the import.
 """
 
 

@@ -1,8 +1,8 @@
 """Applies any event of a journal, and imports the history that a company had before it came onto the ledger.
 
 Imported events write certificates and grants, but move no units, so the issuer can take nothing from anybody with them.
-Once the company is live they are refused. The ledger checks that certificates and options add up; it takes limits and
-vesting in the past as facts.
+Once the company is live they are refused. The ledger checks that certificates and options add up; it does not validate
+past limits and vesting.
 """
 
 from __future__ import annotations

@@ -174,7 +174,9 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _at_expiry(row: GrantRow) -> GrantRow:
-    """Return an extended grant without its unvested options, which would vest in the added days of a successor."""
+    """Return an extended grant without its unvested options, which would otherwise vest in a successor grant's added
+    days.
+    """
     unvested = row.outstanding - row.exercisable(row.grace_day) if row.grace_day else 0
     return replace(row, outstanding=row.outstanding - unvested, cancelled=row.cancelled + unvested)
 

@@ -1,4 +1,7 @@
-"""The row of a channel, and the records that it commits to. Replicas check the records against a proof of the row."""
+"""A channel's row, and the entry records that its running hash covers.
+
+Replicas verify the records against a proof of the row.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +18,10 @@ from p2pledger.primitives.market.channels import AppendEntry
 
 @dataclass(frozen=True, slots=True)
 class ChannelRow(PartRow):
-    """A channel, under its owner and its name.
+    """A channel, keyed by its owner and its name.
 
-    ``last_height`` and ``previous_height`` are the last two blocks with entries, or 0. With them a node serves a reader
-    that keeps up from a single block.
+    ``last_height`` and ``previous_height`` are the last two blocks with entries, or 0. They let a node serve an
+    up-to-date reader by reading a single block.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -41,7 +44,10 @@ def name_in(key: bytes) -> str:
 def record_of(
     entry: AppendEntry, height: int, time_ms: int, transaction: bytes, operations: Sequence[Operation]
 ) -> bytes:
-    """Encode an entry as readers get it and the running hash covers it. ``operations`` are those of its transaction."""
+    """Encode an entry in the form that readers get and the running hash covers.
+
+    ``operations`` are those of its transaction.
+    """
     transfers = [each.values()[1:] for each in operations if isinstance(each, Transfer)]
     return encode((1, height, time_ms, transaction, entry.by, entry.header, entry.data, transfers))
 

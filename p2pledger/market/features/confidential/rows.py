@@ -29,7 +29,7 @@ _STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUAR
 
 @dataclass(frozen=True, slots=True)
 class NoteRow(PartRow):
-    """An unspent note, under its asset and identifier. ``freezes`` has (order, expiry or 0)."""
+    """An unspent note, keyed by its asset and identifier. ``freezes`` lists (regulatory order, expiry or 0)."""
 
     table: ClassVar[Table] = Table.NOTES
     kind: ClassVar[int] = 1
@@ -116,7 +116,10 @@ def count(books: Books, asset: bytes, *, notes: int, offset: bytes, sign: int = 
 
 
 def take_out(books: Books, place: BlockContext, asset: bytes, units: int) -> tuple[bytes, int]:
-    """Subtract units from a pool. Return the asset and amount that they stand for: money, after a redemption."""
+    """Subtract units from a pool.
+
+    Return the asset and amount to pay out for them, which is money after a redemption.
+    """
     pool = require_pool(books, asset)
     if units > pool.units:  # Only a forged proof gets here.
         raise Refused(Reason.INSUFFICIENT_FREE, "more than the pool holds")

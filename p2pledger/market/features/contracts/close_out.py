@@ -92,7 +92,7 @@ def _outstanding(
 
 
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
-    """Return the state of a loan with the lender's overdue payment taken off the principal and the next instalments.
+    """Return a loan's state after deducting the lender's overdue payment from the principal and the next instalments.
 
     A close-out would let the lender call the loan by missing a tranche. Return None if the late side is no lender, or
     no principal would remain.

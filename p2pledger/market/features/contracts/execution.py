@@ -208,7 +208,7 @@ def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
 
 
 def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
-    """Run ``_collect``. If a backlog delayed the task, repeat it with that time on the clocks of the late sides."""
+    """Run ``_collect``. If a backlog delayed the task, run it again with the delay added to the late sides' clocks."""
     mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
     cost = _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))

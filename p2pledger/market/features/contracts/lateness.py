@@ -51,7 +51,7 @@ class Patience:
     is_grace_over: bool
     is_over: bool
     penalty: int
-    """A fraction of the arrears; ``ONE`` is all of it."""
+    """The penalty as a fraction of the arrears; ``ONE`` is 100 %."""
 
     def with_penalty(self, amount: int) -> int:
         return amount + amount * self.penalty // ONE
@@ -116,9 +116,11 @@ def is_blocked(books: Books, asset: bytes) -> bool:
 
 
 def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool = False) -> int:
-    """Return the time since the start of a stop, or an outage of over an hour, that hit a task due at ``due_ms``.
+    """Return the time since the start of a stop, or of an outage of over an hour, that delayed a task due at
+    ``due_ms``.
 
-    ``has_time``: the deadline is not imminent. A task due after the stop then gets no allowance, or each would add one.
+    ``has_time`` means that the deadline is not imminent. A task that falls due after the stop then gets no allowance,
+    since every such task would add another.
     """
     if due_ms and not (has_time and due_ms >= resumed_ms(books)) and (lost_ms := stopped_ms(books, place, due_ms)):
         return max(lost_ms, place.time_ms - due_ms)

@@ -24,7 +24,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _CAUSES: Final = (DebtCause.CONTRACT, DebtCause.COLLATERAL)
 _MAX_ASSETS: Final = 64
-"""A contract stays while a side has debts in more assets than this, whatever caused them."""
+"""The most assets that are searched for a side's debts. With debts in more, its contracts do not retire."""
 
 
 def _assets_owed(books: Books, debtor: bytes) -> list[bytes]:

@@ -109,25 +109,28 @@ class ContractRow(PartRow):
     exercised: int = 0
     ended_ms: int = 0
     rules_version: Annotated[int, since(5)] = 0
-    """The version under which it was agreed (``terms.running``)."""
+    """The rules version under which the contract was agreed (``terms.running``)."""
     progress: Annotated[bytes, since(5)] = b""
     """Together with ``state``, records which events have happened (``contracts/progress.py``)."""
     clocks: Annotated[tuple[Clock, ...], since(5)] = ()
     """Both sides' clocks at ``tried_ms``, the last attempt to pay."""
     tried_ms: Annotated[int, since(5)] = 0
     blocked: Annotated[str, since(5)] = ""
-    """Why its close-out waits: a missing price or rate if the status is ``UNTOLD``, else collateral that may not be
+    """Why the close-out waits: a missing price or rate if the status is ``UNTOLD``, else collateral that may not be
     moved.
     """
     is_continued: Annotated[bool, since(5)] = False
-    """Whether a calendar change moved its latest events to a moment whose payments were made before."""
+    """Whether a calendar change moved the contract's latest events to a time whose payments were already made."""
     basis_ms: Annotated[int, since(5)] = 0
-    """Its terms count units as they were at this time; 0 if no asset that they name was ever reorganised."""
+    """The time as of which the terms count units; 0 if no asset that they name was ever reorganised."""
     deliveries: Annotated[tuple[Owed, ...], since(6)] = ()
     """The securities among ``owed`` as its terms count them, for market claims (``income.py``)."""
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
-        """Return its terms and pending events under today's calendar. InvalidInput if they cannot be computed."""
+        """Return the contract's terms and pending events under today's calendar.
+
+        Raises InvalidInput if they cannot be computed.
+        """
         state = State.decode(self.state)
         return resumed(
             books, place, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
@@ -160,7 +163,9 @@ class ContractRow(PartRow):
         return any(row.flags & AssetFlag.MATURED for each in named_assets(terms) if (row := books.asset(each)))
 
     def is_outturn(self, books: Books, place: BlockContext, asset: bytes) -> bool:
-        """Return whether it pays in an asset only because of a reorganisation, and is exempt from its holder rules."""
+        """Return whether the contract pays in an asset only because of a reorganisation, and so is exempt from that
+        asset's holder rules.
+        """
         return (
             place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and self._is_unnamed(asset) and not self.is_successor(books, asset)
         )
@@ -231,7 +236,7 @@ class MarginRow(PartRow):
     default_day: int = 0
     untold: str = ""
     blocked: Annotated[str, since(5)] = ""
-    """Why its close-out waits: collateral that may not pass."""
+    """Why the close-out waits: collateral that may not be transferred."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible assets, which count as collateral too."""
 

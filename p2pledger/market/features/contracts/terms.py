@@ -162,8 +162,8 @@ def resumed(
 def _as_executed(build: Callable[[int], Contract], state: State) -> Contract:
     """Return the schedule that led to a state of version 4. ``build`` takes the ``closed_days`` of ``running``.
 
-    If the state's last event is not at its place, a holiday that had brought it forward may have been withdrawn under
-    that version. Under SCMF and SCMP the state does not show from which side an event came.
+    If the state's last event does not match the schedule, a holiday that had moved it earlier may have been withdrawn
+    under that version. Under SCMF and SCMP the state does not show in which direction an event was moved.
     """
 
     def explains(contract: Contract) -> bool:

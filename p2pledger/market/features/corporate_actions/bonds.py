@@ -11,8 +11,8 @@ A floating rate is fixed on its reset date, from the publishers named in the ter
 and they have a task. If a record date passes meanwhile, the payment goes to the holders on the announcement date: the
 earlier register is no longer known.
 
-A stop, an outage or a backlog may delay a bond's task. From rules version 6 on, a timer among the record dates
-therefore stands at the end of the task's day: no payment that it announces has an earlier record date. If the timer is
+A stop, an outage or a backlog may delay a bond's task. From rules version 6 on, a timer among the record dates is
+therefore set for the end of the task's day: no payment that it announces has an earlier record date. If the timer is
 reached, the task runs at once, as of its own time, so the payments keep their dates.
 """
 
@@ -79,7 +79,7 @@ FIXINGS: Final = frozenset({"RR", "SC"})
 _NOT_OF_BONDS: Final = ("feeRate", "purchaseDate", "terminationDate", "settlementCurrency")
 _NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
 STALLED: Final = "its next payment cannot be calculated, or is too large"
-"""``BondRow.untold`` of a bond that waits for new terms."""
+"""The value of ``BondRow.untold`` for a bond that waits for new terms."""
 _FINEST: Final = 10**9
 """The largest denominator of the payment for ``per`` units."""
 
@@ -99,11 +99,11 @@ class BondRow(PartRow):
     next_ms: int = 0
     untold: str = ""
     rules_version: Annotated[int, since(5)] = 0
-    """The version under which its present terms were signed (``contracts/terms.py``)."""
+    """The rules version under which the bond's current terms were signed (``contracts/terms.py``)."""
     progress: Annotated[bytes, since(5)] = b""
     """Together with ``state``, records which events have happened (``contracts/progress.py``)."""
     timer_ms: Annotated[int, since(6)] = 0
-    """The end of the day of ``next_ms``."""
+    """The time of the bond's timer: the end of the day of ``next_ms``."""
     divisor: Annotated[int, since(6)] = 0
     """If it is not 0, uneven splits have made the terms apply to ``per / divisor`` units."""
 

@@ -179,7 +179,9 @@ def put_closure(books: Books, asset: bytes, closure: Closure | None) -> None:
 
 
 def release(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Put back the timers of a security's held record dates, because one of its events has ended or stepped aside."""
+    """Restore the timers of a security's held record dates, because one of its events has ended or no longer blocks
+    them.
+    """
     if not place.has(Gate.EVENTS_IN_DATE_ORDER):
         return
     for identifier, row in _passed(books, place, asset):

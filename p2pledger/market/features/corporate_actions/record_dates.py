@@ -1,12 +1,12 @@
 """Ends record dates at the start of a block: all together, or one at a time after a fault.
 
-From then on the holders are known, whatever moves. A record date has a timer (``RecordDay``) and no task, because a
-transaction could precede a task. From rules version 6 on, it ends only in its turn (``event_order.py``), and a serviced
-bond whose task is late has a timer too (``bonds.py``).
+The holders of record are then fixed, whatever moves later. A record date uses a timer (``RecordDay``) instead of a
+scheduled task, because a transaction could run before a task. From rules version 6 on, it ends only in the order of
+``event_order.py``, and a serviced bond whose task is late also has a timer (``bonds.py``).
 
-Any number of record dates may end at once. From rules version 5 on a block does a bounded part of this work. If a
-record date is still overdue then, the block runs no scheduled tasks and defers its transactions with ``block_full``.
-Nothing can add work meanwhile, so the pause ends.
+Any number of record dates may end at once. From rules version 5 on, each block does a bounded part of this work. While
+a record date is overdue, a block runs no scheduled tasks, and defers its transactions with ``block_full``. No new work
+can arise meanwhile, so the pause is finite.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 
 MAX_STEPS: Final = 1_024
-"""The budget of one block for each of the netting pay-outs, seizures and corporate actions at record dates."""
+"""The work limit per block at record dates. Netting pay-outs, seizures and corporate actions each get this much."""
 _PutOff: TypeAlias = Callable[[Books, BlockContext, bytes, ActionRow], bool]
 
 
@@ -88,9 +88,9 @@ def end_record_dates(books: Books, place: BlockContext) -> int:
 
 
 def end_record_days(books: Books, place: BlockContext, budget: int = U64_MAX, put_off: _PutOff | None = None) -> int:
-    """Serve the timers that have passed until ``budget`` is spent, and return the cost.
+    """Process the expired timers until ``budget`` is spent, and return the cost.
 
-    Before rules version 6, ``put_off`` may move a reorganisation's record date instead, and says whether it has.
+    Before rules version 6, ``put_off`` may postpone a reorganisation's record date instead, and returns whether it did.
     """
     if place.has(Gate.UNFUNDED_INCOME_IS_OWED) and books.row(Resumed, Resumed.key()) is None:
         if any(books.rows(ActionOf)):
@@ -118,7 +118,7 @@ def _passed_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
 
 
 def _serve_timer(books: Books, place: BlockContext, key: bytes) -> int:
-    """Serve the first timer, or one of the same time that goes before it."""
+    """Process the first timer, or one with the same time that takes precedence."""
     identifier = key[9:41]
     if is_bond_timer(identifier):
         books.put(RecordDay, key, None)
@@ -206,9 +206,10 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
 
 
 def _put_off(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> bool:
-    """In rules version 5: move a reorganisation's record date if a market-wide stop hits it and holders have to act.
+    """In rules version 5: postpone a reorganisation's record date if a market-wide stop hits it and holders have to
+    act.
 
-    The date stays if another action depends on it. Elections are open during a stop for that case.
+    The date stays if another action depends on it. For that case, elections remain open during a stop.
     """
     if not is_hit(books, action.record_ms):
         return False
@@ -232,7 +233,7 @@ def _put_off(books: Books, place: BlockContext, identifier: bytes, action: Actio
 
 
 def detach_record_dates(books: Books, place: BlockContext) -> list[DueItem]:
-    """Delete the timers that have passed, and return a task for each record date. A bond has its task already."""
+    """Delete the expired timers, and return a scheduled task for each record date. A bond already has its task."""
     keys = list(_passed_timers(books, place))
     for key in keys:
         books.put(RecordDay, key, None)

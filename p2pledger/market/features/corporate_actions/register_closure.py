@@ -82,7 +82,7 @@ _MAX_PARKED: Final = 1_024
 """The limit on parked tasks that are searched for those of running reorganisations."""
 _RESUME_PAGE: Final = 1_024
 _MAX_FROZEN: Final = 512
-"""The limit on holdings whose outturns a freeze of all holders can hold, if it comes after the commit point."""
+"""The most holdings whose outturns a freeze of all holders can hold, if the freeze comes after the commit point."""
 
 
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:

@@ -172,7 +172,7 @@ def involved_in(books: Books, asset: bytes) -> list[bytes]:
 
 
 def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, record_ms: int) -> dict[bytes, ActionRow]:
-    """Return the other actions of ``involved_in``, without those whose record dates are still to end after this one."""
+    """Return the other actions of ``involved_in``, except those whose pending record dates come after this one."""
     others = {each: require_action(books, each) for each in involved_in(books, asset) if each != identifier}
     return {at: x for at, x in others.items() if x.status is not ActionStatus.ANNOUNCED or x.record_ms <= record_ms}
 
@@ -180,7 +180,10 @@ def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, recor
 def involve(
     books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False, supersedes: bool = False
 ) -> None:
-    """List an action as involving quantities of a security. Refuse it if it would outlast a change of those units."""
+    """List an action as depending on a security's units.
+
+    Refuse it if a change of those units would come before its end.
+    """
     listed = [each for each in involved_in(books, asset) if each != identifier]
     earlier = not_announced_for_later(books, asset, identifier, record_ms if supersedes else U64_MAX)
     others = {each: action for each, action in earlier.items() if action.status is not ActionStatus.WITHDRAWN}

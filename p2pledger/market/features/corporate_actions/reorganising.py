@@ -132,7 +132,9 @@ def _return_elections(books: Books, place: BlockContext, row: Reorganisation) ->
 
 
 def _share(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
-    """Return the share of ``part`` that falls on the ``units`` after the first ``seen`` of ``whole``."""
+    """Return the share of ``part`` for the ``units`` that follow the first ``seen`` of ``whole``, by rounding the
+    running sum.
+    """
     return ((seen + units) * part + start) // whole - (seen * part + start) // whole
 
 

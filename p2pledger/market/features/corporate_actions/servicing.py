@@ -127,7 +127,7 @@ _MOST_AT_ONCE: Final = 64
 
 
 _EVERYBODY: Final = b"\xff" * 32
-"""Sorts after every account."""
+"""A key that sorts after every account."""
 
 
 def issuer_and_keeper(books: Books, terms: AnnounceAction | ServiceBond) -> Iterator[bytes]:

@@ -46,7 +46,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield earmarked money. A payment is counted on at once, and a receipt only when the trade is decided."""
+    """Yield earmarked money as cash flows. A payment counts at once, and a receipt only when the trade is decided."""
     for row in open_trades(read.books, accounts):
         for units in () if row.status is TradeStatus.RETURNING else row.units:
             leg = row.legs[units.leg]

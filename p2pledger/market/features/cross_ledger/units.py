@@ -95,7 +95,7 @@ def _release(books: Books, row: CrossTradeRow, units: Earmarked) -> None:
 
 
 def conclude(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
-    """Store a trade that has got a vote. If it is decided, finish it now or schedule that."""
+    """Store a trade after a new vote. If it is decided, finish it now or schedule that."""
     if row.status is not TradeStatus.EARMARKED:
         waits = current_stop(books) is not None or any(_is_closed(books, x.asset) for x in row.units)
         if len(row.units) <= _MAX_INLINE and not row.former and not waits:

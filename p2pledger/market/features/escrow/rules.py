@@ -60,7 +60,10 @@ __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
 _RETRY_MS: Final = 3_600_000
 _BACKOFF: Final = 4
-"""A claim waits its age divided by this for its next attempt. It may stand for ever, yet costs few tasks in all."""
+"""The backoff divisor: a claim waits its age divided by this before its next attempt.
+
+So even a permanent one costs few tasks.
+"""
 
 
 class EscrowStatus(IntEnum):
@@ -116,11 +119,11 @@ class EscrowRow(TableRow):
     preimage: Annotated[bytes, since(5)] = b""
     """The revealed secret. In a closed network the owner may be unable to read the transaction that had it."""
     agreed_asset: Annotated[bytes, since(6)] = b""
-    """The asset with which it was opened, if an outturn has taken its place."""
+    """The asset with which the escrow was opened, if an outturn has replaced it."""
 
     @property
     def is_claimed(self) -> bool:
-        """Whether its conditions were proved while its units could not move."""
+        """Whether the escrow's conditions were proved while its units could not move."""
         return self.retry_ms > 0
 
     @property
@@ -367,7 +370,7 @@ def pass_on(books: Books, identifier: bytes, source: bytes, target: bytes, amoun
 
 
 def _settled_contents(books: Books, row: EscrowRow) -> dict[tuple[bytes, bytes], int]:
-    """Return an escrow's contents. Reading their assets keeps the caller from using them during a conversion."""
+    """Return an escrow's contents. It reads their assets, so that the caller is refused during a conversion."""
     for asset, _ in row.contents:
         require_asset(books, asset)
     return row.contents

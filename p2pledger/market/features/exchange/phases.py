@@ -2,8 +2,8 @@
 
 The timetable's task wakes on every day, so that it follows later changes of the calendar. On a day without business
 each entry closes the book. On a half-day, the entries after the cut-off all run at the cut-off. After an outage, the
-missed entries run in their order. From rules version 6 on, a session whose close has passed is not made up for: the
-book closes without an auction, unless it has been in its closing call all along.
+missed entries run in their order. From rules version 6 on, a session whose close has passed is not replayed: the book
+closes without an auction, unless it has been in its closing call all along.
 
 An entry waits for the book's work, except while the book trades: there each block's orders could bring new work, and
 put the entry off for ever. That work then finishes in the new phase.
