@@ -240,9 +240,10 @@ class Uncrossing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Interest(PartRow):
-    """Keyed by a book and a party: its best prices (0: none) and the quantity of its bids that a price search has read.
+    """A party's interest in a book: its best prices (0 for none), and the quantity of its bids that a price search has
+    read.
 
-    That quantity stops at 2^64 - 1.
+    That quantity is capped at 2^64 - 1.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS

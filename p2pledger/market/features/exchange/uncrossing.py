@@ -62,7 +62,10 @@ def work_of(book: OrderBook) -> Uncrossing | None:
 
 
 def require_idle(book: OrderBook) -> None:
-    """Defer a transaction until the book's work is done. Refuse one that began that work: it would never end."""
+    """Defer a transaction until the book's work is done.
+
+    Refuse it if it began that work itself, since it would be deferred for ever.
+    """
     if work_of(book) is None:
         return
     begun = {key for table, key in book.books.written() if table is Uncrossing.table and key[0] == Uncrossing.kind}
@@ -152,7 +155,7 @@ def _price(book: OrderBook, work: Uncrossing) -> Uncrossing:
 
 
 def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing | None:
-    """Count an order in its party's interest; or end it, and return None."""
+    """Count an order in its party's ``Interest``. If it cannot fill, end it and return None."""
     if book.expire(resting):
         return None
     books, order, newcomers = book.books, resting.order, work.newcomers

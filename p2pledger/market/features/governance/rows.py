@@ -76,7 +76,7 @@ class ProposalRow(_Row):
     voters: tuple[VoterLine, ...]
     winner: int
     searched_to: Annotated[bytes, since(5)] = b""
-    """The last party that its enactment has read in search of a remaining regulator."""
+    """The last party that the proposal's enactment has read in its search for a remaining regulator."""
 
 
 @dataclass(frozen=True, slots=True)

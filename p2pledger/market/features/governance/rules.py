@@ -1,4 +1,7 @@
-"""The governance operations. Permissions do not apply to them, so voters can never be locked out."""
+"""The rules of the governance operations: propose, vote, withdraw and decree.
+
+Permissions do not apply to them, so voters can never be locked out.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ from p2pledger.primitives.text.dates import time_text
 __all__ = ["RULES"]
 
 _MOST_PENDING: Final = 8
-"""The limit on one proposer's pending proposals. There is no shared limit, which one member could use up."""
+"""The most pending proposals of one proposer. There is no network-wide limit, because one member could exhaust it."""
 
 
 def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
@@ -48,7 +51,7 @@ def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
 def entered(
     books: Books, place: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
 ) -> ProposalLine:
-    """Give a new proposal the next number, store its options, and return its line."""
+    """Enter a new proposal: give it the next number, store its options, and return its line."""
     newest = books.row(NumberRow, NumberRow.key())
     number = 1 if newest is None else newest.number + 1
     for key in (NumberRow.key(), NumberRow.key(identifier)):

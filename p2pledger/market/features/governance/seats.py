@@ -45,7 +45,10 @@ def voters_of(books: Books, place: BlockContext) -> tuple[VoterLine, ...]:
 
 
 class Seats:
-    """The seats during an option's changes. Only the result is validated, so their order does not matter."""
+    """The validator seats while an option's changes are applied.
+
+    Only the result is validated, so the order of changes does not matter.
+    """
 
     def __init__(self, books: Books, place: BlockContext) -> None:
         self._books, self._place = books, place
@@ -75,7 +78,7 @@ class Seats:
             self._seats = self._voting(self._seats)
 
     def finish(self) -> int:
-        """Writes the seats. Returns the height from which they serve, or 0 if they are the same."""
+        """Write the seats. Return the height from which they serve, or 0 if they are unchanged."""
         books, seats = self._books, tuple(sorted(self._seats))
         present = books.validators_in_force(self._epoch - EPOCHS_AHEAD)
         if not self._voting(seats) or not self._voting(present.members):

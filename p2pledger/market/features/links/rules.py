@@ -78,7 +78,10 @@ class Link(TableRow):
     crossed: int = 0
     crossed_before: Annotated[int, since(5)] = 0
     restated: Annotated[int, since(5)] = 0
-    """``crossed_before`` is ``crossed`` at the source's last split. ``restated`` is that amount in today's units."""
+    """The value of ``crossed_before`` in today's units.
+
+    ``crossed_before`` is ``crossed`` at the source's last split.
+    """
 
     @property
     def used(self) -> int:

@@ -43,11 +43,12 @@ _ANY_AGE: Final = 2**32
 
 @dataclass(frozen=True, slots=True)
 class Debt(PartRow):
-    """The account between a member that failed to perform and one creditor, by market, member and creditor.
+    """The balance between a member that failed to perform and one creditor, keyed by market, member and creditor.
 
-    Amounts are in the market's money. The creditor is ``owed`` one, ``owes`` one in return, and has ``recovered`` one
-    from the cover. ``unsecured`` is the part of ``owed`` that arose after a regulatory order had reached the cover.
-    ``carried`` and ``carried_gain`` are the parts of ``owed`` and ``owes`` that became obligations (``debts.py``).
+    Amounts are in the market's money. ``owed`` is the creditor's claim, ``owes`` its debt in return, and ``recovered``
+    its receipts from the cover. ``unsecured`` is the part of ``owed`` that arose after a regulatory order had reached
+    the cover. ``carried`` and ``carried_gain`` are the parts of ``owed`` and ``owes`` that became obligations
+    (``debts.py``).
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -184,7 +185,7 @@ class Prices:
 def share_cover(
     books: Books, place: BlockContext, market: MarketRow, debtor: bytes, claims: Mapping[bytes, int], prices: Prices
 ) -> int:
-    """Pays claims from cover, asset by asset, in proportion where it is too little. Returns the cost.
+    """Pay claims from cover, asset by asset, pro rata if the cover is insufficient. Return the cost.
 
     A claim that can be met is rounded up to whole units. Units that a creditor may not hold are offered to the others.
     """

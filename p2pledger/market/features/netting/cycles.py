@@ -60,10 +60,13 @@ RowT = TypeVar("RowT", bound=PartRow)
 STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
 """The asset flags under which nobody can pay the asset in."""
 PIECE: Final = 256
-"""The cost after which a piece of work ends, unless a block allows less."""
+"""The cost at which one step of a close ends, unless the block's budget is smaller."""
 GATHERING_PIECE: Final = 8
-"""The same for gathering, from rules version 5 on. The core leaves a whole piece to Python if one instruction in it is
-unusual, so long pieces would let a few held trades take a whole market off the bulk path."""
+"""The cost at which one gathering step ends, from rules version 5 on.
+
+The core leaves a whole step to Python if one of its instructions is unusual. With long steps, a few held trades could
+take a whole market off the bulk path.
+"""
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 
@@ -114,8 +117,9 @@ class CycleRow(PartRow):
 class Net(PartRow):
     """A position's totals in a cycle: the deliveries and receipts of all admitted instructions, and of removed ones.
 
-    ``paid_in`` lies in the pay-in spot. Of the net, ``paid`` has changed hands, and ``covered`` was not paid and became
-    a claim on cover. ``recommitted`` was paid in as committed units, and has left with removed instructions.
+    ``paid_in`` is the amount reserved in the pay-in spot. Of the net, ``paid`` has changed hands, and ``covered`` was
+    not paid and became a claim on cover. ``recommitted`` was paid in as committed units, and was returned when their
+    instructions were removed.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -143,7 +147,10 @@ class Net(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entry(PartRow):
-    """The netted legs, under a cycle and a rank. If it is removed, the deliverer of ``short_leg`` was short."""
+    """An instruction's netted legs, keyed by cycle and rank.
+
+    If it was removed, the deliverer of ``short_leg`` was short.
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 5
@@ -229,7 +236,10 @@ def available(books: Books, place: BlockContext, position: bytes, cause: Cause =
 
 
 class Cycle:
-    """The newest cycle of a market during one piece of work. ``save`` writes ``row``; all else is written at once."""
+    """A market's newest cycle, as one step reads and writes it.
+
+    Only ``row`` needs ``save``; all other writes are immediate.
+    """
 
     def __init__(self, books: Books, place: BlockContext, market: MarketRow) -> None:
         self.books, self.place, self.market = books, place, market
@@ -318,7 +328,10 @@ class Cycle:
         return amount == missing
 
     def pay_in_committed(self, identifier: bytes, row: InstructionRow) -> bool:
-        """Pays in a trade's committed units, so that their owner cannot spend them. On False the caller rolls back."""
+        """Pay in a trade's committed units, so that their owner cannot spend them.
+
+        If it returns False, the caller must roll back.
+        """
         for position, amount in draw_for_cycle(self.books, self.place, identifier, row).items():
             asset, account, net = position[:16], position[16:], self.net(position)
             try:
@@ -349,8 +362,9 @@ class Cycle:
             recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
 
     def is_held(self) -> bool:
-        """Return whether a quarantine keeps this cash cycle open: it holds locked trades, or a debtor cannot obtain
-        money.
+        """Return whether a quarantine keeps this cash cycle open.
+
+        It does if it holds locked trades, or if a debtor cannot obtain money.
         """
         books, money = self.books, self.market.money
         if holds_locked_trades(books, money):

@@ -173,7 +173,10 @@ class _Search:
         self._tries = 0
 
     def effect(self, rank: bytes) -> dict[bytes, int]:
-        """Return the change in each position's room. Committed units return to the cycle with their trade."""
+        """Return how restoring an instruction would change each position's ``room``.
+
+        Committed units return to the cycle with their trade.
+        """
         if rank not in self._effects:
             books, identifier = self._cycle.books, rank[8:]
             effect = self._effects[rank] = effect_of(self._cycle.entry(rank).legs)

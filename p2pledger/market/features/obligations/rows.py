@@ -82,7 +82,7 @@ class Obligation(PartRow):
 
     @property
     def is_summed(self) -> bool:
-        """Whether it counts in ``Payable`` and ``Claimable``."""
+        """Whether the obligation counts in ``Payable`` and ``Claimable``."""
         return not self.secures and not self.is_internal and self.cause is not DebtCause.HELD
 
     @property

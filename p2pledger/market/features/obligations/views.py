@@ -107,7 +107,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield each account's sums as due today. Overdue claims are listed, but their payment is not counted on."""
+    """Yield each account's sums as due today. Overdue claims are listed, but left out of the expected balance."""
     for account in sorted(accounts):
         for key, debts in read.books.rows(Payable, Payable.prefix(account)):
             yield CashFlow(key[33:49], 0, -int.from_bytes(debts.total, "big"), "obligation")

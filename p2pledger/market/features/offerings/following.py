@@ -59,7 +59,7 @@ def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _follow_election(books: Books, place: BlockContext, change: Change, account: bytes, units: int) -> bool:
-    """Let the next campaigns of an account follow its election, as far as its other units do not cover their claims."""
+    """Apply an account's election to its next campaigns, as far as its other units do not cover their claims."""
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or change.terms.kind is ReorganisationKind.TENDER:
         return False
     if change.terms.price:  # The investor has paid for these outturns, and its rights lapse.

@@ -1,4 +1,4 @@
-"""The repayment of a stake, delivery versus payment against the securities whose price it is.
+"""The repayment of a stake, delivery versus payment against the securities that it bought.
 
 Without the delivery, a majority could pass its securities to a friend and vote its money back. Money whose securities
 are not delivered stays set aside. It must not lapse to the issuer, or a founder could get it by buying the securities.

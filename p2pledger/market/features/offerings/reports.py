@@ -135,7 +135,10 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield an issuer's milestones at their deadlines. They depend on a vote, so they are not counted on."""
+    """Yield an issuer's milestones at their deadlines.
+
+    They depend on a vote, so they are left out of the expected balance.
+    """
     for identifier, account in participations(read.books, accounts):
         row = require_offering(read.books, identifier)
         if row.status is Status.FUNDED and account == row.terms.by:

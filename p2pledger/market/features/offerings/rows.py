@@ -83,9 +83,9 @@ class Result(IntEnum):
     ALLOTTED = 1
     UNSUCCESSFUL = 2
     EXCLUDED = 3
-    """It could not be delivered at the close, and took no part in the allotment."""
+    """The subscription could not take delivery at the close, and took no part in the allotment."""
     FORFEITED = 4
-    """It won an award, which then could not be delivered."""
+    """The subscription won an award, which then could not be delivered."""
     REFUNDED = 5
 
 

@@ -53,7 +53,10 @@ def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:
 
 
 def leaves_outturns(books: Books, place: BlockContext, order: OrderRow, change: Change) -> bool:
-    """Return whether an order leaves a spin-off's outturns alone: a seizure of one asset, dated after the spin-off."""
+    """Return whether an order does not extend to a spin-off's outturns.
+
+    That is so for a seizure of one asset, dated after the spin-off.
+    """
     is_seizure = place.has(Gate.EVENTS_IN_DATE_ORDER) and order.takes and bool(order.asset)
     return is_seizure and is_spun_off_by(books, change.terms, order.entered_ms)
 

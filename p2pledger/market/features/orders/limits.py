@@ -1,4 +1,4 @@
-"""Limits on the rows that one order reads, and on the orders that stand over one subject (rules version 5).
+"""Limits on the rows that one order reads, and on the orders in force over one subject (rules version 5).
 
 A holder can make any number of locks and encumbrances. A freeze of everything reads none. A seizure reads them in the
 sequence of its buckets until it has its quantity. It reaches those after the first ``MAX_READS`` by naming them.
@@ -74,7 +74,7 @@ class OrderLimits:
         return fits
 
     def require_room(self, order: OrderRow) -> None:
-        """Refuse a new standing order if too many stand over one of its subjects."""
+        """Refuse a new standing order if one of its subjects already has too many."""
         over = set(order.over) if self._applies else set()
         for subject in sorted({subject for subject, _ in over}):
             rows = islice(self._books.rows(OrderOver, subject), MAX_ROWS_PER_SUBJECT + 1)

@@ -107,7 +107,10 @@ class Host:
         self.with_code: list[bytes] = []
         self.loads: dict[bytes, bytes] = {}
         self.answers: list[tuple[bool, int, bytes]] = []
-        """This and the two attributes before it record the EVM's inputs, so that an index can trace the run later."""
+        """The answers of system functions.
+
+        With the two attributes before it, they record the EVM's inputs, so that an index can trace the run later.
+        """
         self.outage_ms = 0
         """The outage that delayed the wake-up which this run consumes."""
         self._savepoints: list[tuple[Mark, Mapping[bytes, int]] | None] = []

@@ -38,7 +38,7 @@ _NOT_STARTED: Final = core.evm.Result(core.evm.Status.OUT_OF_GAS, 0, 0, b"", 0, 
 class Inputs(NamedTuple):
     """The inputs of a run. With its report and the code of ``programs``, they suffice to repeat it.
 
-    ``gas`` is one more than the machine got, and 0 if it did not start. Each of ``loads`` is address, key and value.
+    ``gas`` is one more than the EVM got, and 0 if it did not start. Each of ``loads`` is address, key and value.
     """
 
     sender: bytes
