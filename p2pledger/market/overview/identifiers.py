@@ -1,7 +1,8 @@
-"""The view that completes the first digits of an identifier, by a range read in the table of its kind.
+"""The view that completes an identifier from its first digits, by a range read in the table of its kind.
 
 In a closed network it leaves out the records that the reader may not read, so they cannot make a prefix ambiguous.
-Accounts, offers and transactions are open to whoever can name them, and so to whoever knows 16 digits.
+Anybody who knows the identifier of an account, offer or transaction may look it up, so 16 digits are enough to find
+these.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@
     part  = [bytes(row proof), [bytes(header), ...], bytes(certificate), [[index, leaf, [hash, ...]], ...]]
 
 A block that retires rows writes the Merkle root over them into one row of the state (``RetiredRoot``). A part proves
-that row under the state root of the first header, that header final, and each leaf under the row's root. So each leaf
-is a row as it was when it left the state. A large record has several parts. Nothing proves that no row is left out.
+three things: that row under the first header's state root, the finality of that header, and each leaf under the row's
+root. So each leaf is a row as it was when it left the state. A large record has several parts. Nothing proves that no
+row is left out.
 """
 
 from __future__ import annotations

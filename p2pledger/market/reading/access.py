@@ -46,7 +46,10 @@ class Reading:
         self.scope = scope or Reader(version, reader)
         self.books = Books(version)
         self.subjects: frozenset[bytes] = frozenset()
-        """The accounts to which an exposure report is limited, if it is. A feature may skip the rows of all others."""
+        """The accounts to which an exposure report is limited; empty if it covers all.
+
+        A feature may skip the rows of the others.
+        """
         self._decimals: dict[bytes, int] = {}
         self._queue: list[bytes] | None = None
 
@@ -110,7 +113,10 @@ class Reading:
     def candidates(
         self, index: Index[Any], kind: type[RowT], subjects: Collection[bytes] | None, after: bytes = b""
     ) -> Iterator[tuple[bytes, RowT]]:
-        """Yield the rows of a kind whose keys begin as an entry of these subjects does. It needs ``has_indexes``."""
+        """Yield the rows of a kind whose keys begin with the key part of an index entry for these subjects.
+
+        It needs ``has_indexes``.
+        """
         start = after[len(index.row_prefix) :][: index.width]
 
         def parts_of(subject: bytes) -> Iterator[bytes]:
@@ -163,8 +169,9 @@ class Reading:
         return list(accounts_of(self.known, subject)) or [subject]
 
     def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
-        """Return ``accounts(subject)``, or refuse unless the reader may read each. ``what`` is such as
-        ``the tasks of``.
+        """Return ``accounts(subject)``, or refuse unless the reader may read each.
+
+        ``what`` is a phrase such as ``the tasks of``.
         """
         accounts = self.accounts(subject)
         for account in accounts:

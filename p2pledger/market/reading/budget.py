@@ -14,7 +14,10 @@ from p2pledger.primitives.schema.fields import Blob
 T = TypeVar("T")
 
 MAX_ROWS: Final = 2_000_000
-"""The rows that one view may read. A scan of a million two-sided trades fits, as rules without indexes need."""
+"""The most rows that one view may read.
+
+It allows a scan of a million two-sided trades, which rules versions without indexes need.
+"""
 CURSOR: Final = Blob("after", 0, 128)
 """The last argument of a view that uses ``page_of``."""
 _PAGE_BYTES: Final = 524_288

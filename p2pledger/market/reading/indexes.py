@@ -72,10 +72,10 @@ class IndexCount(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexProgress(PartRow):
-    """Keyed by ``progress_key``: the rows up to ``cursor`` (a table's number and a key) are in the indexes of one gate.
-    These indexes are used once all rows are.
+    """The progress of building one gate's indexes, keyed by ``progress_key``.
 
-    ``has_failed``: an index function had a fault. The indexes are no longer written or used.
+    The rows up to ``cursor`` (a table's number and a key) are indexed. The indexes are used only once all rows are.
+    ``has_failed`` means that an index function had a fault; the indexes are then no longer written or used.
     """
 
     table: ClassVar[Table] = Table.SHARED

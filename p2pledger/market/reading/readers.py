@@ -147,9 +147,10 @@ class Reader:
         return self.reads_all or any(map(self._signs_for, self._of_asset(asset)))
 
     def known(self, state: Readable, asset: bytes | None = None) -> Readable:
-        """Return a state without the owners that the reader may not know, for names and for filters by party.
+        """Return a state without the account owners that the reader may not know, for names and for filters by party.
 
-        It knows an account's owner if it may read the account, one of its holdings, or what it holds of ``asset``.
+        The reader knows an account's owner if it may read the account, one of its holdings, or its holding of
+        ``asset``.
         """
         if self.reads_all:
             return state

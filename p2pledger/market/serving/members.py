@@ -1,7 +1,7 @@
 """Decides who may connect to a node of a private network or a consortium, beside its validators.
 
-Votes admit further members, and *readers*: nodes that only observe. A member comes with a key of its present policy, or
-with one that the genesis gives it, until its account is recovered. An expelled member is welcome as a client alone.
+Votes admit further members, and *readers*: nodes that only observe. A member connects with a key of its current policy
+or, until its account is recovered, with its genesis key. An expelled member may connect only as a client.
 
 The nodes of a development cluster also admit registered parties as clients. The session's name says which party.
 """
@@ -39,7 +39,7 @@ class Members:
         self._producers = producers if genesis.profile == "private" else {}
 
     def refusal(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
-        """Return None if this caller is welcome, else the code and the sentence of a refusal."""
+        """Return None if this caller is admitted, else the code and the sentence of a refusal."""
         books = Books(state)
         refusal: tuple[str, str] = STRANGER
         if is_reader(books, key):

@@ -76,7 +76,10 @@ class _Fixed(NamedTuple):
 
 
 def effort(query: Query, state: FinalState) -> Effort:
-    """Return where a node computes the answer. A full call of pre-trade checks costs less than a worker would."""
+    """Return where a node computes the answer.
+
+    Even a full batch of pre-trade checks costs less than handing it to a worker.
+    """
     if _runs_programs(query, state):
         return Effort.TRIAL
     return Effort.HEAVY if query.kind in HEAVY else Effort.LIGHT

@@ -150,7 +150,7 @@ def _pay(
     debtor: bytes,
     left: int,
 ) -> None:
-    """Pays the sum as far as it can be paid now, frees all pledges, and writes the rest as a debt."""
+    """Pay as much of the net sum as possible now, release all pledges, and record the rest as a debt."""
     books, money, code = prices.books, operation.money, operation.code
     creditor = operation.other if debtor == operation.by else operation.by
     if debtor == operation.by:  # This side has not defaulted, so it keeps its collateral if it can pay.

@@ -55,7 +55,7 @@ class Delivery:
         self.pledged[asset, account, reference] += amount
 
     def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
-        """Adds the collateral that moves when one repo becomes others."""
+        """Add the collateral movements by which one repo becomes others."""
         self.steps.append((cause, before))
         for row, sign in ((before, -1), *((row, 1) for row in after)):
             for asset, units in row.collateral.items() if row.is_running else ():

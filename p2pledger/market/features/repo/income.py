@@ -88,7 +88,10 @@ def _income_ends_ms(books: Books, row: RepoRow) -> int:
 
 
 def since_agreed_start(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
-    """Return a repo after a step. A pledge that starts at its first attempt passes on the income since that was due."""
+    """Return a repo after a step.
+
+    A pledge that starts at its first attempt passes on the income since its agreed start.
+    """
     if before.is_running or before.passes_title or before.delay.why or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return row
     due_ms = max(before.noted_ms, calendar_under(books, row.agreement).settlement_ms(before.start_day))

@@ -79,7 +79,7 @@ class RepoStatus(IntEnum):
     RUNNING = 1
     ENDED = 2
     CANCELLED = 3
-    """It never started."""
+    """The repo never started."""
     REPLACED = 4
     """Replaced by a roll, a change of rate or a novation."""
     CLOSED_OUT = 5
@@ -196,7 +196,7 @@ class RepoRow(PartRow):
 
     @property
     def collateral(self) -> dict[bytes, int]:
-        """All of its collateral by asset, ``asset`` first."""
+        """All of the repo's collateral by asset, ``asset`` first."""
         return {self.asset: self.units} | {each.asset: each.units for each in self.outturns}
 
     def exchanging(self, asset: bytes, new: Mapping[bytes, int]) -> RepoRow:
@@ -210,7 +210,7 @@ class RepoRow(PartRow):
         return replace(self, asset=first.asset, units=first.units, outturns=tuple(others))
 
     is_amended: Annotated[bool, since(5)] = False
-    """One of its ``NovatedTerms`` has changed since it was opened. A successor inherits that."""
+    """Whether one of the repo's ``NovatedTerms`` has changed since it was opened. A successor inherits the flag."""
     is_replaced: Annotated[bool, since(6)] = False
     """Whether ``asset`` is itself an outturn of the agreed collateral."""
 
@@ -396,7 +396,7 @@ def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
 
 
 def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
-    """Writes a repo and queues its next step. Its agreement counts it, and is valued again."""
+    """Write a repo and schedule its next step. Update its agreement's count, and schedule a new valuation."""
     agreement, before = require_agreement(books, row.agreement), books.row(RepoRow, RepoRow.key(row.id))
     if before is not None and row.is_open and place.has(Gate.NOVATIONS_STATE_CHANGED_TERMS):
         has_changed = any(getattr(row, each.name) != getattr(before, each.name) for each in NovatedTerms.form)

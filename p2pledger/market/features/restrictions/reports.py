@@ -26,7 +26,7 @@ from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.text.dates import DAY_MS
 
 PRIVATE_SALE: Final = "private sale"
-"""The detail of its movements, by which the trade report finds them."""
+"""The detail text of a sale's movements, by which the trade report finds them."""
 
 
 def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explanation:

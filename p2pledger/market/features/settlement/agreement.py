@@ -329,7 +329,7 @@ def match_instruction(books: Books, place: BlockContext, identifier: bytes, row:
 
 
 def match_if_all_agree(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Matches it if all participants have affirmed; writes the row in any case."""
+    """Match an instruction if all participants have affirmed. Write its row in any case."""
     if row.affirmed == row.participants:
         match_instruction(books, place, identifier, row)
     else:

@@ -42,7 +42,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
 
 MARKER: Final = b"\xff" * 4
-"""Sorts the index after the rows that earlier rules versions wrote under whole digests."""
+"""The key prefix that sorts the index after the rows which earlier rules versions wrote under whole digests."""
 MAX_SIMILAR: Final = 8
 """The limit on rows with one reference, or equal terms, that are compared to name a mismatch."""
 FREE_SEARCH_STEPS: Final = 64

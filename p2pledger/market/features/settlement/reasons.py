@@ -153,7 +153,9 @@ class Standing:
 
     @property
     def at_fault(self) -> tuple[bytes, ...]:
-        """The accounts that are short, hold it back or have not affirmed it; none where no party is the cause."""
+        """The accounts that are short, have put the instruction on hold or have not affirmed it; none if no party is
+        the cause.
+        """
         if self._row.reason is IsoReason.NMAT:
             listed = participants_of(self._read.books, self._principal)
             return tuple(account for account, said in listed if not said.affirmed)

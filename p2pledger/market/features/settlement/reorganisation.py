@@ -1,4 +1,4 @@
-"""How instructions, limits and committed positions follow a reorganisation.
+"""Updates instructions, limits and committed positions in each step of a reorganisation.
 
     CANCEL    a committed position ends; the units of its open trades stay in it
     RESTATE   limits and minimum quantities are scaled
@@ -56,7 +56,7 @@ from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 _Amounts = Counter[tuple[bytes, bytes]]
-"""By deliverer and asset."""
+"""Amounts by deliverer and asset."""
 
 
 def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, leg: LegRow) -> None:
@@ -94,7 +94,10 @@ def _follow_leg(books: Books, place: BlockContext, change: Change, key: bytes, l
 
 
 def _is_buyer_failing(books: Books, identifier: bytes, row: InstructionRow, sellers: set[bytes]) -> bool:
-    """Return whether the trade fails for lack of money, or by a hold of the buyer, which then bears a lapse."""
+    """Return whether the trade fails for lack of money or by the buyer's hold.
+
+    The buyer then bears the loss if rights lapse.
+    """
     holding = {account for account, said in participants_of(books, identifier) if said.held}
     is_buyers = holding.isdisjoint(sellers) and (row.reason is IsoReason.MONY or bool(holding))
     return row.settlement is Settlement.FAILING and is_buyers
@@ -115,10 +118,11 @@ def _follow_lock(
     legs: Sequence[LegRow],
     outturns: dict[int, dict[bytes, int]],
 ) -> str:
-    """Make the outturns and the reservations agree. Or release everything, and return why.
+    """Make a locked instruction's reservations match its outturns. If that is impossible, release everything and return
+    the reason.
 
-    A deliverer's reservation was converted as one position. If it serves several legs, it may hold a unit too many and
-    lack the cash for their fractions. The deliverer gets that unit, and owes that cash.
+    A deliverer's reservation was converted as one position, whereas each leg is rounded separately. So it may hold one
+    unit too many, and lack the cash for the legs' fractions. The deliverer gets that unit back, and owes that cash.
     """
     spot, unchanged, reserved = Spot(Bucket.SETTLING, identifier), _Amounts(), _Amounts()
     numbers: dict[bytes, list[int]] = {}

@@ -243,12 +243,12 @@ class InstructionRow(TableRow):
 
     @property
     def is_open(self) -> bool:
-        """Whether it has not been settled, cancelled or rejected yet."""
+        """Whether the instruction has not been settled, cancelled or rejected yet."""
         return self.processing <= Processing.ACCEPTED and self.settlement is not Settlement.SETTLED
 
     @property
     def is_locked(self) -> bool:
-        """Whether it is irrevocable, so that only a regulatory order can stop it."""
+        """Whether the instruction is irrevocable, so that only a regulatory order can stop it."""
         return self.irrevocable != NEVER
 
     @property
@@ -258,7 +258,7 @@ class InstructionRow(TableRow):
 
     @property
     def reported_reason(self) -> str:
-        """The stored code, but OTHR if a principal waits for an affirmation and not only for its time."""
+        """The reason code to report: the stored one, or OTHR if a principal still waits for an affirmation."""
         is_waiting = self.is_principal and self.reason in (IsoReason.FUTU, IsoReason.CYCL)
         return "OTHR" if is_waiting and not self.is_agreed else self.reason.value
 

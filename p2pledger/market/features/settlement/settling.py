@@ -183,7 +183,7 @@ def _judged(books: Books, place: BlockContext, identifier: bytes, row: Instructi
 
 
 def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) -> tuple[CalendarRow, int]:
-    """Return the calendar and the settlement date if it is locked now, after all checks that need no legs."""
+    """Return the calendar and the settlement date for a lock made now, after all checks that need no legs."""
     _require_ready(place, row)
     calendar = require_calendar(books, row.calendar)
     return calendar, _locked_day(calendar, row, place)
@@ -192,7 +192,7 @@ def _require_lockable(books: Books, place: BlockContext, row: InstructionRow) ->
 def judge_instruction(
     books: Books, place: BlockContext, row: InstructionRow, legs: Sequence[LegRow], identifier: bytes = bytes(32)
 ) -> bool:
-    """Raise Refused unless it may settle now, ignoring holdings. Return whether any guard applies.
+    """Raise Refused unless the instruction may settle now, ignoring holdings. Return whether any guard applies.
 
     Without its identifier, legs that a reorganisation has replaced are checked as if they had been agreed.
     """
@@ -500,10 +500,10 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
 
 
 def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, refusal: Refused) -> None:
-    """Writes why an instruction could not settle and when it is tried again; or cancels it, if it has expired.
+    """Record why an instruction could not settle, and schedule its retry; or cancel it if it has expired.
 
-    Every failed attempt of the ledger ends here. A ``LegRefused`` names the leg, and so the side, that is short. It
-    never refuses.
+    Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
+    refuses.
     """
     reason, rule = _iso_reason(refusal), shortened(refusal.rule)
     row, calendar = extended(books, row), require_calendar(books, row.calendar)

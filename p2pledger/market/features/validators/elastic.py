@@ -47,7 +47,7 @@ __all__ = [
 ]
 
 _FULL_PERCENT: Final = 80
-"""How full a block must be to count as full, and how many blocks must be so."""
+"""The percentage that applies twice: a block this full counts as full, and this share of blocks must be full."""
 _DECISIONS_KEPT: Final = 12
 
 

@@ -50,7 +50,7 @@ class CommitmentRow(PartRow):
     peak: int = 0
     freed: int = 0
     ends_ms: int = 0
-    """The time from which it accepts no new trades."""
+    """The time from which the position accepts no new trades."""
 
     @property
     def spot(self) -> Spot:

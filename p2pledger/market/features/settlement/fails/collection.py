@@ -37,7 +37,7 @@ def after_cut_off_ms(calendar: CalendarRow, time_ms: int) -> int:
 
 
 def note_debt(books: Books, place: BlockContext, calendar: str, instruction: bytes, penalty: Penalty) -> None:
-    """Lists a penalty as unpaid, and has it collected at once if there is a mandate."""
+    """List a penalty as unpaid, and schedule its immediate collection if there is a mandate."""
     identifier = mandate_id(penalty.debtor, calendar, penalty.money)
     key = Debt.key(identifier, penalty.day.to_bytes(4, "big"), instruction, penalty.leg.to_bytes(2, "big"))
     books.put(Debt, key, Debt(penalty.key_under(instruction)))

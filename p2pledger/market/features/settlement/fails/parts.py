@@ -177,7 +177,10 @@ def greatest_part(
 
 
 def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Trade, quantity: int) -> bytes:
-    """Writes a part and the rest, and returns the part's identifier. The caller settles it or drops the books."""
+    """Write a part and the remainder, and return the part's identifier.
+
+    The caller must settle the part or discard the books.
+    """
     if not 0 < quantity < trade.delivery.amount:
         raise Refused(Reason.BAD_PART, "a part is more than nothing and less than what is open")
     require_consent(books, identifier, row, trade.sides, trade.delivery.asset, quantity)
@@ -194,7 +197,7 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
 
 
 def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow]) -> bytes:
-    """Copies an instruction with other legs, outside the queue. Both instructions of a matched pair get their copy."""
+    """Copy an instruction with other legs, without scheduling it. Both instructions of a matched pair are copied."""
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
         whole, piece = require_instruction(books, source), part_id(source, number)

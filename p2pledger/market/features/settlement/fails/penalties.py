@@ -64,7 +64,7 @@ _CANNOT_MOVE: Final = AssetFlag.INACTIVE | AssetFlag.QUARANTINED | AssetFlag.UNA
 
 
 def note_fail(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, short_leg: int | None) -> None:
-    """Writes today's pending penalties after a failed attempt. The last attempt before the cut-off counts."""
+    """Write today's pending penalties after a failed attempt. The last attempt before the cut-off decides them."""
     rules = fail_rules_of(books, row.calendar)
     if rules is None or row.affirmed != row.participants:
         return

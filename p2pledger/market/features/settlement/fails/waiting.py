@@ -39,8 +39,10 @@ from p2pledger.primitives.names import object_id
 MAX_SAMPLED: Final = 16
 _LAST_CHECK_MS: Final = 60_000
 _MAX_PARTS: Final = 16
-"""An instruction with this many parts waits for its full amount. Two opposite trades could otherwise pass one unit back
-and forth until both are settled."""
+"""The most parts of one instruction; after these it waits for its full amount.
+
+Two opposite trades could otherwise pass one unit back and forth until both are settled.
+"""
 
 
 @dataclass(frozen=True, slots=True)
