@@ -8,6 +8,7 @@
 #   make test-docs  the commands of every page of the documentation  PYTEST_ARGS='-k netting'
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
+#   make figures  measures and rewrites the main tables of the performance page, in ten minutes   FIGURES_ARGS=--quick
 #   make forms   generates the schemas, numbers and reason codes for both cores and the tables of methods, and builds
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
@@ -35,6 +36,7 @@ DEMO_ARGS ?=
 PYTEST_ARGS ?=
 FUZZ_SECONDS ?= 30
 BENCH_ARGS ?=
+FIGURES_ARGS ?=
 WALK_ARGS ?=
 TWINS_ARGS ?=
 CAMPAIGN_ARGS ?=
@@ -67,7 +69,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
 again:
 
 help:
@@ -110,6 +112,9 @@ lint: $(TOOLS_STAMP)
 
 bench: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger bench core $(BENCH_ARGS)
+
+figures: $(INSTALL_STAMP)
+	@$(BIN)/python benchmarks/figures.py $(FIGURES_ARGS)
 
 forms: $(TOOLS_STAMP)
 	@for generator in forms numbers reasons; do $(BIN)/python -m tests.core.test_$$generator || exit; done

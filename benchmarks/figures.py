@@ -1,0 +1,349 @@
+"""Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
+
+    make figures                            # about ten minutes on two idle cores
+    make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
+
+Each round runs every step once, and every second round reverses their order. A figure is the median of the rounds.
+CometBFT takes part if peer_cometbft.py has built it, and PostgreSQL if it is installed.
+
+The results are saved after each step, so --resume repeats only the steps that failed or did not run. A figure without
+any result is written as "not measured", so that the tables never mix two machines. Exit code 1 if a step failed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from pathlib import Path
+from statistics import median
+from typing import Any, Final
+
+import bench_library
+import peer_cometbft
+from against_release import REPOSITORY, cometbft_run, core_of, latency, python_in, run_in
+
+from p2pledger import core
+from p2pledger.cli.output import say
+from p2pledger.lab.bench.core import Amounts, measure
+from p2pledger.lab.bench.index_lag import final_lag_s
+from p2pledger.lab.bench.machine import busy_cores, describe_machine
+from p2pledger.lab.bench.report import stages_plot, standalone_svg
+from p2pledger.lab.bench.stages import stage_rows
+from p2pledger.lab.bench.tables import histogram_of
+from p2pledger.primitives.errors import P2PLedgerError
+
+PAGES: Final = ("README.md", "docs/operating/performance.md")
+PLOT: Final = "docs/operating/plots/stages.svg"
+OURS, PEER = "p2pledger", "CometBFT"
+RATES: Final = (100, 500)
+MISSING: Final = "not measured"
+CORE_ROWS: Final = {
+    "transfers verified and executed": ("block", "signatures not seen before"),
+    "the same, with signatures already checked": ("block", "signatures checked before"),
+    "signatures, in batches of 64": ("signatures", ", 64 signatures, distinct keys"),
+    "signatures, in batches of 8,192": ("signatures", ", 8192 signatures, distinct keys"),
+    "SHA-256 of 64 bytes": ("hashing", ", 64 B each"),
+    "Merkle leaves of 200 bytes": ("merkle", "leaves of 200 B"),
+}
+"""For each row, the section of ``bench core`` and the end of its figure's description."""
+_BLOCK: Final = re.compile(r"(?<=^<!-- figures )(\w+) -->\n.*?(?=^<!-- end of figures -->$)", re.MULTILINE | re.DOTALL)
+
+Values = dict[str, Any]
+Runner = Callable[[Mapping[str, Any]], Values]
+
+
+@dataclass(frozen=True, slots=True)
+class Size:
+    """The amount of measuring. Lengths of runs include their warm-up, and offers are in trades a second."""
+
+    rounds: int = 3
+    latency_s: float = 8.0
+    overload_s: float = 6.0
+    offers: tuple[int, ...] = (30_000, 60_000)
+    peer_offers: tuple[int, ...] = (1_500, 3_000, 6_000, 12_000)
+    market_s: float = 22.0
+    market_rate: int = 1_000
+    investors: int = 10_000
+    library_s: float = 4.0
+    core_rounds: int = 9
+    accounts: int = 1_000_000
+
+
+QUICK: Final = Size(1, 5.0, 2.0, (1_000,), (200,), 4.0, 100, 1_000, 1.0, 1, 10_000)
+
+
+@dataclass(slots=True)
+class Results:
+    """The values of each finished step by its title, and the titles of the steps that failed."""
+
+    setup: Values
+    steps: dict[str, Values] = field(default_factory=dict)
+    failed: list[str] = field(default_factory=list)
+
+    def each(self, name: str) -> list[Any]:
+        return [values[name] for values in self.steps.values() if name in values]
+
+    def text(self, name: str, unit: str = "") -> str:
+        """The median over the rounds, to three digits, or two below 10."""
+        if not (found := self.each(name)):
+            return MISSING
+        value = float(f"{median(found):.3g}")
+        digits = f"{value:,.0f}" if value >= 100 else f"{value:.1f}" if value >= 1 else f"{value:.2f}"
+        return f"{digits} {unit}".strip()
+
+    def ratio(self, name: str, other: str) -> str:
+        ours, theirs = self.each(name), self.each(other)
+        if not ours or not theirs or not median(theirs):
+            return ""
+        ratio = median(ours) / median(theirs)
+        return f"{ratio:.2f}" if ratio < 1 else f"{ratio:.1f}"
+
+
+# The steps
+
+
+def latency_of(system: str, runner: Runner, rate: int, plan: Values) -> Values:
+    return {f"{system}: {name}": value for name, value in latency(runner, rate, plan).items()}
+
+
+def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values) -> Values:
+    """The best throughput over rising offers, up to the first that overloads the system."""
+    best = 0.0
+    for rate in offers:
+        settled = runner({**plan, "arrivals": f"fixed:{rate}", "warmup_s": 1.0, "limit_s": 1.0})["committed_per_s"]
+        best = max(best, settled)
+        if settled < 0.9 * rate:
+            break
+    return {f"{system}: throughput": best}
+
+
+def market(size: Size, plan: Values) -> Values:
+    load = {"workload": "market", "investors": size.investors, "arrivals": f"fixed:{size.market_rate}"}
+    run = run_in(REPOSITORY, {**plan, **load, "seconds": size.market_s})
+    p50_us, p99_us = (histogram_of(run).percentile_us(share) for share in (0.5, 0.99))
+    if p50_us is None or p99_us is None or run["rejected"]:
+        raise P2PLedgerError(f"only {run['committed']:,} of {run['submitted']:,} transactions were final in time")
+    lag_s = final_lag_s(run["index_lags"], size.market_s)
+    latencies = {"market p50": p50_us / 1000, "market p99": p99_us / 1000}
+    return {"market rate": run["committed_per_s"], "market lag": lag_s, **latencies}
+
+
+def interfaces() -> Values:
+    command = python_in(REPOSITORY, str(REPOSITORY / "benchmarks/bench_interfaces.py"), "--once")
+    with tempfile.TemporaryDirectory() as folder:
+        return json.loads(subprocess.check_output(command, cwd=folder))
+
+
+def stages(plan: Values) -> Values:
+    runs = {rate: run_in(REPOSITORY, {**plan, "arrivals": f"fixed:{rate}", "stages": True}) for rate in RATES}
+    rows = [row for rate, run in runs.items() for row in stage_rows(f"{rate:,} trades/s", [run])]
+    return {"stages": [row for row in rows if row["near"] == "p50"]}
+
+
+def core_rates(size: Size) -> Values:
+    values = {}
+    for section in dict.fromkeys(section for section, _ in CORE_ROWS.values()):
+        for figure in measure(Amounts(size.core_rounds, size.accounts, 1.0), section, [core.level()]):
+            for row in (row for row, (_, ending) in CORE_ROWS.items() if figure.what.endswith(ending)):
+                values[row] = figure.per_second
+                if figure.peers:
+                    values[f"{row}: loop"] = 1e9 / figure.peers[0].median_ns
+    return values
+
+
+def steps_of(size: Size, cometbft: Path | None, postgres: Path | None) -> Iterator[tuple[str, Callable[[], Values]]]:
+    systems = [(OURS, partial(run_in, REPOSITORY), size.offers)]
+    if cometbft:
+        systems.append((PEER, partial(cometbft_run, cometbft), size.peer_offers))
+    programs = {row: partial(bench_library.library_rate, REPOSITORY, row) for row in ("trade", "each_of")}
+    if postgres:
+        programs["PostgreSQL"] = partial(bench_library.postgres_rate, postgres)
+    first = {"seconds": size.latency_s, "warmup_s": 2.0}
+    for number in range(1, 1 + size.rounds):
+        plan, steps = {**first, "seed": number}, {}
+        for rate in RATES:
+            for system, runner, _ in systems:
+                steps[f"{system} at {rate}/s"] = partial(latency_of, system, runner, rate, plan)
+        for system, runner, offers in systems:
+            overload = {**plan, "seconds": size.overload_s}
+            steps[f"{system} under overload"] = partial(throughput, system, runner, offers, overload)
+        steps["market"] = partial(market, size, plan)
+        for row, rate_of in programs.items():
+            steps[row] = lambda row=row, rate_of=rate_of: {row: rate_of(size.library_s)}
+        steps["FIX and HTTP"] = interfaces
+        for title in steps if number % 2 else reversed(steps):
+            yield f"round {number}, {title}", steps[title]
+    yield "stages", partial(stages, first)
+    yield "core", partial(core_rates, size)  # It alternates its own rounds.
+
+
+def run_steps(results: Results, steps: Iterator[tuple[str, Callable[[], Values]]], file: Path) -> None:
+    """Run the steps that have no values yet, and save the results after each."""
+    begun_s = time.monotonic()
+    for title, step in steps:
+        if title in results.steps:
+            continue
+        say(f"{time.monotonic() - begun_s:4.0f} s  {title}")
+        try:
+            results.steps[title] = step()
+        except Exception as error:
+            say(f"        failed: {error!r}")
+            results.failed.append(title)
+        file.write_text(json.dumps(asdict(results), indent=2) + "\n", encoding="utf-8")
+    say(f"{time.monotonic() - begun_s:4.0f} s  done")
+
+
+# The pages
+
+
+def table(titles: Sequence[str], *rows: Sequence[str], align: str = "--:") -> str:
+    lines = [f"| {' | '.join(row)} |".replace("  ", " ") for row in (titles, *rows)]
+    return "\n".join([lines[0], "|---|" + f"{align}|" * (len(titles) - 1), *lines[1:]])
+
+
+def blocks_of(results: Results) -> dict[str, str]:
+    """The text between each pair of markers."""
+    setup, text = results.setup, results.text
+    size, peer = setup["size"], setup["cometbft"]
+    machine = f"{setup['cores']} cores of one machine ({setup['cpu']}, CPU level `{setup['level']}`)"
+    gaps = f" These steps failed and are left out: {'; '.join(results.failed)}." if results.failed else ""
+
+    def compared(title: str, name: str, unit: str = "ms") -> tuple[str, ...]:
+        ours, theirs = f"{OURS}: {name}", f"{PEER}: {name}"
+        return (title, text(ours, unit), *([text(theirs, unit), results.ratio(ours, theirs)] if peer else []))
+
+    def beside_peer(name: str, unit: str) -> str:
+        return text(f"{OURS}: {name}", unit) + (f"; tuned CometBFT: {text(f'{PEER}: {name}', unit)}" if peer else "")
+
+    def single(title: str, name: str) -> tuple[str, ...]:
+        return title, text(f"{name} (ms)", "ms"), text(f"{name}, natively (ms)", "ms"), text(f"{name}, CPU (us)", "us")
+
+    def stream(title: str, name: str) -> tuple[str, ...]:
+        return title, "", "", text(f"{name}, CPU (us)", "us")
+
+    plot = "\n\n![The stages of a typical trade, from single traced runs](plots/stages.svg)"
+    postgres = "one PostgreSQL server, without a replica or signatures, on the same eight accounts"
+    return {
+        "headline": f"All processes share {machine}.\n\n"
+        + table(
+            ("measurement", "result"),
+            ("median time to finality on four validators, at 100 trades a second",
+             beside_peer("p50 at 100/s (ms)", "ms")),
+            ("trades a second under overload, signed beforehand", beside_peer("throughput", "")),
+            (f"median time to finality in a market's daily mix, at {size['market_rate']:,} transactions a second",
+             text("market p50", "ms")),
+            ("trades a second from one bulk call of the library", text("each_of")),
+            ("time until a FIX order is final on one validator", text("one FIX order (ms)", "ms")),
+            ("transfers a second that one core verifies and executes", text("transfers verified and executed")),
+            align="---",
+        ),
+        "machine": f"These tables are from one run of p2pledger {setup['version']} under {setup['python']}, "
+        f"on {machine}. Each figure is the median of {size['rounds']} alternating rounds.{gaps}",
+        "latency": table(
+            ("", OURS, *([f"{PEER} {peer}", "ratio"] if peer else [])),
+            *(compared(f"{p} at {rate} trades/s", f"{p} at {rate}/s (ms)") for rate in RATES for p in ("p50", "p99")),
+            compared("a validator's CPU time per block at 100 trades/s", "CPU per block at 100/s (ms)"),
+            compared("trades/s under overload", "throughput", ""),
+        )
+        + (plot if results.each("stages") else ""),
+        "market": table(
+            ("investors", "transactions a second", "p50", "p99", f"the index's lag after {size['market_s']:g} s"),
+            (f"{size['investors']:,}", text("market rate"), text("market p50", "ms"), text("market p99", "ms"),
+             text("market lag", "s")),
+        ),
+        "library": table(
+            ("", "trades a second"),
+            ("`ledger.trade` from 256 tasks", text("trade")),
+            ("`ledger.each_of`", text("each_of")),
+            *([(postgres, text("PostgreSQL"))] if setup["postgres"] else []),
+        ),
+        "interfaces": table(
+            ("", "median latency", "by the native protocol", "CPU time"),
+            single("one FIX order, until it is acknowledged", "one FIX order"),
+            stream("a stream of FIX orders that fill", "FIX orders that fill"),
+            single("one signed trade by HTTP", "one HTTP trade"),
+            stream("signed trades on 32 HTTP connections", "HTTP trades under load"),
+        ),
+        "core": table(
+            ("work", "per second", "times as fast as the loop"),
+            *((row, text(row), results.ratio(row, f"{row}: loop")) for row in CORE_ROWS),
+        ),
+    }  # fmt: skip
+
+
+def write_pages(results: Results, root: Path) -> None:
+    """Write the repository's pages with these results, and the plot, below ``root``."""
+    blocks = blocks_of(results)
+
+    def filled(found: re.Match[str]) -> str:
+        return f"{found[1]} -->\n\n{blocks[found[1]]}\n\n"
+
+    files = {page: _BLOCK.sub(filled, (REPOSITORY / page).read_text("utf-8")) for page in PAGES}
+    for rows in results.each("stages"):
+        files[PLOT] = standalone_svg(stages_plot("Where the time of a typical trade goes", rows))
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(content, encoding="utf-8")
+        say(f"wrote {root / name}")
+
+
+def produce(options: argparse.Namespace) -> int:
+    core_of(REPOSITORY)
+    size = QUICK if options.quick else Size()
+    cometbft, peer, postgres = None, "", None
+    if options.cometbft or (peer_cometbft.BUILT / "cometbft").exists():
+        cometbft, peer = peer_cometbft.programs_in(options.cometbft or str(peer_cometbft.BUILT))
+    else:
+        say("CometBFT is not built, so its column is left out. benchmarks/peer_cometbft.py builds it with Go.")
+    try:
+        postgres = bench_library.postgres_programs()
+    except SystemExit:
+        say("PostgreSQL with pgbench is not installed, so its row is left out.")
+    if (busy := busy_cores()) > 0.2:
+        say(f"Other programs use {busy:.1f} cores, which will distort the figures.")
+    options.out.mkdir(parents=True, exist_ok=True)
+    machine = describe_machine(options.out)
+    setup = {name: getattr(machine, name) for name in ("cpu", "cores", "level", "python", "version")}
+    setup |= {"cometbft": peer, "postgres": bool(postgres), "size": json.loads(json.dumps(asdict(size)))}
+    results, file = Results(setup), options.out / ("quick.json" if options.quick else "figures.json")
+    if options.resume:
+        saved = json.loads(file.read_text("utf-8"))
+        if saved["setup"] != setup:
+            raise P2PLedgerError(f"{file} is from another machine or other software", hint="Leave out --resume")
+        results.steps = saved["steps"]
+    run_steps(results, steps_of(size, cometbft, postgres), file)
+    write_pages(results, options.out if options.quick else REPOSITORY)
+    if results.failed:
+        say(f"--resume repeats the steps that failed: {'; '.join(results.failed)}")
+    return 1 if results.failed else 0
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = parser.add_argument
+    add("--quick", action="store_true", help="try every step briefly, and leave the pages unchanged")
+    add("--resume", action="store_true", help="keep the saved results, and run only the missing steps")
+    add("--cometbft", default="", metavar="DIR", help="its built programs, if not in benchmarks/peers/cometbft/build")
+    add("--out", type=Path, default=REPOSITORY / "build" / "figures", help="the folder for every round's results")
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        return produce(options)
+    except (P2PLedgerError, subprocess.CalledProcessError, OSError, json.JSONDecodeError) as error:
+        sys.exit(f"figures: {error}")
+    except KeyboardInterrupt:
+        say("Interrupted. The pages are unchanged, and --resume continues.")
+        return 130
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,64 @@
+"""benchmarks/figures.py keeps the results of its steps, and writes them into the README and the performance page."""
+
+import importlib
+import json
+import re
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+REPOSITORY = Path(__file__).parents[3]
+MARKED = re.compile(r"^<!-- figures (\w+) -->$(.*?)^<!-- end of figures -->$", re.MULTILINE | re.DOTALL)
+
+
+@pytest.fixture
+def figures(monkeypatch):
+    monkeypatch.syspath_prepend(REPOSITORY / "benchmarks")
+    return importlib.import_module("figures")
+
+
+def results_of(figures, cometbft="0.39.0"):
+    machine = {"cpu": "Test CPU", "cores": 2, "level": "avx2", "python": "CPython 3.11.2", "version": "9.9.9"}
+    return figures.Results(machine | {"cometbft": cometbft, "postgres": False, "size": asdict(figures.Size())})
+
+
+def test_both_pages_get_the_same_medians_and_keep_their_other_text(figures, tmp_path):
+    results = results_of(figures)
+    for number, (ours, theirs) in enumerate([(30.0, 80.0), (10.0, 50.0), (12.5, 40.0)]):
+        results.steps[str(number)] = {"p2pledger: p50 at 100/s (ms)": ours, "CometBFT: p50 at 100/s (ms)": theirs}
+    figures.write_pages(results, tmp_path)
+    blocks = {}
+    for page in figures.PAGES:
+        before, after = ((root / page).read_text("utf-8") for root in (REPOSITORY, tmp_path))
+        assert MARKED.sub("", before) == MARKED.sub("", after)
+        assert after.count("Test CPU") == 1
+        blocks |= dict(MARKED.findall(after))
+    assert blocks.keys() == figures.blocks_of(results).keys()
+    assert "| p50 at 100 trades/s | 12.5 ms | 50.0 ms | 0.25 |" in blocks["latency"]
+    assert "| 12.5 ms; tuned CometBFT: 50.0 ms |" in blocks["headline"]
+    assert "| `ledger.each_of` | not measured |" in blocks["library"]
+
+
+def test_without_cometbft_no_table_names_it(figures):
+    assert "CometBFT" not in "".join(figures.blocks_of(results_of(figures, cometbft="")).values())
+
+
+def test_a_failed_step_loses_no_other_and_is_the_only_one_repeated(figures, tmp_path):
+    results, file = results_of(figures), tmp_path / "figures.json"
+    figures.run_steps(results, [("a", lambda: {"x": 1}), ("b", lambda: {"x": 1 / 0}), ("c", lambda: {"x": 3})], file)
+    saved = json.loads(file.read_text("utf-8"))
+    assert (saved["steps"], saved["failed"]) == ({"a": {"x": 1}, "c": {"x": 3}}, ["b"])
+    assert "failed and are left out: b." in figures.blocks_of(results)["machine"]
+
+    resumed = figures.Results(saved["setup"], saved["steps"])
+    figures.run_steps(resumed, [(title, lambda: {"x": 9}) for title in "abc"], file)
+    assert (resumed.each("x"), resumed.failed) == ([1, 3, 9], [])
+
+
+def test_throughput_is_the_best_rate_up_to_the_first_overload(figures):
+    settled = {"fixed:100": 100, "fixed:200": 195, "fixed:400": 150}
+    found = figures.throughput(
+        "a", lambda plan: {"committed_per_s": settled[plan["arrivals"]]}, [100, 200, 400, 800], {}
+    )
+    assert found == {"a: throughput": 195}
