@@ -2,7 +2,7 @@
 
 ``append`` writes a group to the log and keeps it in memory. ``transfer`` moves all such groups into the databases, in
 one transaction for each, chain before votes; then their part of the ring is free. ``commit`` is a transfer with further
-records after those of the log. So the databases always hold a prefix of the records.
+records after those of the log. A crash between the two transactions loses only votes that nobody else can learn.
 
 Appends take ``_appending`` and transfers take ``_writing``, so a transfer does not hold up a vote. A thread that needs
 both takes them in this order. After the first error of the disk nothing is written any more.
@@ -25,7 +25,14 @@ from p2pledger.engine.storage.group_commit import GroupWriter, contradiction, wi
 from p2pledger.engine.storage.pruning import mark_complete
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
 from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, from_u64
-from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord, VoteRecord
+from p2pledger.primitives.chain.records import (
+    BatchRecord,
+    CertificateRecord,
+    FinalRecord,
+    Record,
+    TurnRecord,
+    VoteRecord,
+)
 from p2pledger.primitives.errors import P2PLedgerError
 
 _INTERVAL_S: Final = 0.2
@@ -33,6 +40,22 @@ _INTERVAL_S: Final = 0.2
 _HURRY_SHARE: Final = 4
 """A transfer starts at once when the ring is at least 1 / ``_HURRY_SHARE`` full."""
 _MAX_RECENT_VOTES: Final = 2_048
+
+
+def _split_after_votes(records: Sequence[Record]) -> Iterator[Sequence[Record]]:
+    """Split a group before each certificate that may contain one of its votes.
+
+    A crash between the two databases would keep the certificate and lose the vote. The node would then publish a vote
+    that it does not remember, and could contradict it.
+    """
+    start, voted = 0, set[tuple[int, int]]()
+    for index, record in enumerate(records):
+        if type(record) is VoteRecord:
+            voted.add((record.view, record.kind))
+        elif type(record) is CertificateRecord and (record.view, record.kind) in voted:
+            yield records[start:index]
+            start, voted = index, set()
+    yield records[start:]
 
 
 class Writer:
@@ -194,7 +217,8 @@ class Writer:
 
     def _commit(self, records: Sequence[Record]) -> None:
         with self._writing:
-            self._write(records)
+            for part in _split_after_votes(records):
+                self._write(part)
         if self._log is not None:
             votes = (record for record in records if isinstance(record, VoteRecord))
             self._remember({(vote.view, vote.kind, vote.epoch): vote.block for vote in votes})

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.records import FinalRecord, Record
@@ -125,6 +126,25 @@ def test_numbers_of_a_peers_choosing_may_be_as_large_as_the_format_allows(tmp_pa
 
 
 # Broken invariants: the group is refused whole.
+
+
+def test_a_certificate_is_never_durable_without_the_own_vote_in_it(tmp_path: Path, monkeypatch) -> None:
+    """Found by the simulator: the power failed between the transactions of the two databases."""
+    real_end = Connection.end
+
+    def end_all_but_votes(connection: Connection) -> None:
+        if connection.row("SELECT 1 FROM sqlite_master WHERE name = 'votes'"):
+            raise StorageFailed("the power has failed")
+        real_end(connection)
+
+    batch, zero = make_batch(1, 10), bytes(32)
+    with open_store(tmp_path) as store, monkeypatch.context() as patch:
+        patch.setattr(Connection, "end", end_all_but_votes)
+        with pytest.raises(StorageFailed):
+            store.commit([batch, vote(NULLIFY, 5, zero), certificate(NULLIFY, 5, zero)])
+    with open_store(tmp_path) as store:
+        assert store.batch(batch.digest) is not None
+        assert (store.load().vote_count, list(store.load().certificates)) == (0, [])
 
 
 def test_a_vote_cannot_be_contradicted(tmp_path: Path) -> None:
