@@ -29,6 +29,7 @@ from p2pledger.engine.node.engines import PAST_BLOCKS
 from p2pledger.engine.server.anchor import check_blocks, final_block, prove_snapshot, scanned
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer
+from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild
 from p2pledger.engine.storage.database import translated
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.holds import lowest_hold
@@ -96,8 +97,12 @@ class Pruner:
                 store.prune(below, anchor)
                 self._pause()
                 time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
-        except DamagedStore:
-            self.report("block", below)
+        except DamagedStore as error:
+            if is_structural(error):
+                want_rebuild(store.directory, error.why)
+                self.report("file", 0)
+            else:
+                self.report("block", below)
             raise
         finally:
             self._snapshots.anchor_height = store.anchor_height

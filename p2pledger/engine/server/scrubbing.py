@@ -260,7 +260,7 @@ class Scrubber:
                     item = self._store.height_of(item) or 0
                 except NodeStopped:
                     continue  # The next pass meets it too.
-            if item and all(one.item != (kind, item) for one in self.progress.findings):
+            if (item or kind == "file") and all(one.item != (kind, item) for one in self.progress.findings):
                 self._settle(self._store, kind, item, lambda: None)
 
     def recheck(self, pause: Callable[[], None]) -> None:

@@ -43,8 +43,14 @@ from p2pledger.primitives.chain.votes import VoteKind
 
 REBUILD_FILE: Final = f"{CHAIN_FILE}-rebuild"
 """The marker that requests a rebuild. Its name matches ``chain.db*``, so it is moved with those files."""
-INDEXED_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, OPEN_BATCHES, OPEN_BLOCKS)
+INDEXED_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, OPEN_BATCHES, OPEN_BLOCKS, FINALS)
 """The tables with a separate index. Their keys are stored twice, and a read by key sees only the index's copy."""
+_FOUND_BY_BLOCK: Final = {
+    FINALS.name: "SELECT 1 FROM finals WHERE block = one.block AND +rowid = one.rowid",
+    CERTIFICATES.name: "SELECT 1 FROM certificates INDEXED BY certificates_by_block "
+    "WHERE block = one.block AND kind = one.kind AND +rowid = one.rowid",
+}
+"""A search for the row ``one`` in a table's second index."""
 _CHUNK_ROWS: Final = 64
 _MAX_WHY_BYTES: Final = 1_024
 
@@ -137,16 +143,16 @@ def check_rows(chain: Connection, table: Table, after: int) -> tuple[int | None,
     """
     keys = table.columns[: table.key_width]
     lookup = f"SELECT rowid FROM {table.name} WHERE {' AND '.join(f'{key} = one.{key}' for key in keys)}"
-    columns = ", ".join(keys) if table in (BATCHES, BLOCKS) else table.names
-    sql = (
-        f"SELECT rowid IS ({lookup}), rowid, {columns} FROM {table.name} AS one WHERE rowid > ? ORDER BY rowid LIMIT ?"
-    )
+    found = f"rowid IS ({lookup}) AND EXISTS ({_FOUND_BY_BLOCK.get(table.name, 'SELECT 1')})"
+    has_contents = table not in (BATCHES, BLOCKS, FINALS)  # These are checked with their blocks.
+    columns = table.names if has_contents else ", ".join(keys)
+    sql = f"SELECT {found}, rowid, {columns} FROM {table.name} AS one WHERE rowid > ? ORDER BY rowid LIMIT ?"
     damaged: list[Sequence[Column]] = []
     rows = chain.rows(sql, (after, _CHUNK_ROWS))
     for is_indexed, number, *row in rows:
         if not is_indexed or number <= after:
             raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"table {table.name} disagrees with its index")
-        if table not in (BATCHES, BLOCKS) and not table.is_intact(row):
+        if has_contents and not table.is_intact(row):
             damaged.append((number, *row))
         after = number
     return after if rows else None, damaged

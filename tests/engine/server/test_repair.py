@@ -379,11 +379,23 @@ async def test_damaged_pages_are_salvaged_at_the_start(
     assert findings(config) == ()
 
 
-async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(tmp_path: Path, scrubs_at_once: None) -> None:
+@pytest.mark.parametrize("index", ["", "sqlite_autoindex_finals_1"])
+async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(
+    tmp_path: Path, scrubs_at_once: None, index: str
+) -> None:
+    """The key changes in the table of blocks, or in an index that no read by height uses."""
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     block, path = loaded_blocks(config)[3], config.directory / "chain.db"
-    row = block.id + block.height.to_bytes(8, "big")
-    path.write_bytes(path.read_bytes().replace(row, bytes([row[0] ^ 1]) + row[1:]))
+    data = bytearray(path.read_bytes())
+    if index:
+        [(root,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = ?", index)
+        pages = [root] if data[(root - 1) * PAGE_BYTES] == 10 else [root, *leaf_pages(config, index)]
+        at = max(data.find(block.id, (page - 1) * PAGE_BYTES, page * PAGE_BYTES) for page in pages)
+        data[at + 31] ^= 1
+    else:
+        row = block.id + block.height.to_bytes(8, "big")
+        data = data.replace(row, bytes([row[0] ^ 1]) + row[1:])
+    path.write_bytes(data)
     assert findings(config)
     async with beside(founder, config) as server:
         await until(lambda: events(config, "scrubbed"))
