@@ -56,9 +56,9 @@ def merkle_proof(leaves: Sequence[Buffer], index: int) -> list[bytes]:
 
 
 def merkle_verify(root: Buffer, leaf: Buffer, index: int, size: int, proof: Sequence[Buffer]) -> bool:
-    """True if `proof` shows that `leaf` (its data) is number `index` of `size` leaves under `root`.
+    """Return whether `proof` shows that `leaf` (its data) is number `index` of `size` leaves under `root`.
 
-    RFC 9162, section 2.1.3.2. Whatever stands in a proof, the answer is True or False; only wrong types raise.
+    RFC 9162, section 2.1.3.2. A malformed proof gives False; only wrong types raise.
     """
     return merkle_verify_hash(root, leaf_hash(as_bytes(leaf, "leaf")), index, size, proof)
 

@@ -306,10 +306,10 @@ def differences(before: list[Node], now: list[Node]) -> Iterator[tuple[bytes, by
 
 
 def state_verify(root: bytes, table: int, key: bytes, value: bytes | None, proof: Proof) -> bool:
-    """True if `proof` shows under `root` that `key` has `value`, or, for None, that the table has no such key.
+    """Return whether `proof` shows under `root` that `key` has `value`, or, for None, that the table has no such key.
 
-    `key` must have the width that the table's keys have by the protocol: the caller knows it, a proof does not
-    carry it. Whatever stands in the proof, the answer is True or False; wrong types of the other arguments raise.
+    The caller must pass `key` with the table's key width, which a proof does not carry. A malformed proof gives False;
+    only wrong types of the other arguments raise.
     """
     wanted = as_bytes(root, "root")
     asked = as_bytes(key, "key")

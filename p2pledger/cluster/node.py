@@ -68,7 +68,7 @@ class NodeStats:
     bytes_in: int = 0
     bytes_out: int = 0
     height: int = 0
-    """The height of its newest final block."""
+    """The height of the node's newest final block."""
 
 
 class Node(ABC):

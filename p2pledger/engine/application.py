@@ -54,9 +54,9 @@ class Effort(Enum):
     LIGHT = auto()
     """at once, in its main loop"""
     HEAVY = auto()
-    """in a worker, one query at a time for each client"""
+    """The query runs in a worker, one at a time for each client."""
     TRIAL = auto()
-    """in a worker, one query at a time for all clients, because it runs code that a client has chosen"""
+    """The query runs in a worker, one at a time for all clients, because it runs code that a client has chosen."""
 
 
 class LogHead(NamedTuple):
@@ -135,7 +135,7 @@ class Application(Protocol[AccessT]):
 
     @property
     def urgent_operations(self) -> frozenset[int]:
-        """The codes of its operations that may overtake a node's queues, such as votes."""
+        """The codes of the application's operations that may overtake a node's queues, such as votes."""
 
     def genesis_state(self, genesis: Genesis) -> core.Version:
         """Return the state at height 0, built on ``ledger/genesis_rows.py``."""

@@ -50,7 +50,7 @@ _SWEEP: Final = Sweep.key()
 _BOOKKEEPING: Final = frozenset(
     {Sighting.kind, *(row.kind for feature in FEATURES for row in feature.rows if issubclass(row, Page))}
 )
-"""The kinds of rows of SHARED that are not records, so that a block does not commit to their retirement."""
+"""The kinds of SHARED rows that are bookkeeping, not records. A block's retirement root leaves them out."""
 
 
 def next_work_ms(state: Readable) -> int | None:

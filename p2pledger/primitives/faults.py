@@ -1,8 +1,7 @@
-"""Faults that tests inject, to prove that the checkers detect them.
+"""Faults that tests inject, to prove that the checkers detect them (``p2pledger.lab.sim.injected_faults``).
 
-All are False in production, and nothing but a constructor argument of the simulator or of a test ever sets one: no
-setting, no environment, no message. A checker that finds none of these would find nothing else either
-(``p2pledger.lab.sim.injected_faults``).
+All are False in production. Only a constructor argument of the simulator or of a test can set one; no setting,
+environment variable or message can.
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ def function_that_makes(
 ) -> Callable[..., Any]:
     """Generate a function with these parameters that constructs a record of ``kind``.
 
-    ``values`` are expressions of Python for its fields, one for each that the constructor takes, in its order;
-    ``names`` are the other names that they use.
+    ``values`` has one Python expression for each argument of the constructor, in order. ``names`` binds the other names
+    that these expressions use.
     """
     twin = _open_twin(kind)
     if twin is None:
@@ -74,7 +74,7 @@ else:
 
 @once
 def _replacing(kind: type[Any], changed: tuple[str, ...]) -> Callable[..., Any]:
-    """Makes a record from another one and the new values of these fields."""
+    """Return a function that copies a record with new values for these fields."""
     names = _given(kind)
     if unknown := set(changed).difference(names):
         raise TypeError(f"{kind.__name__} has no field {min(unknown)} that can be replaced")

@@ -220,7 +220,10 @@ class ChainEngine(Engine):
         self._wanted_ms: dict[bytes, int] = {}
         """Missing ancestors, and when they will be asked for again."""
         self._wanted_times: dict[bytes, int] = {}
-        """The number of requests for each missing ancestor. Pauses double, since no peer may have it."""
+        """The number of requests so far for each missing ancestor.
+
+        The pause between them doubles, since no peer may have it.
+        """
         self._look_for_missing = False
         self._look_for_rivals = False
         self._strays = 0

@@ -32,7 +32,7 @@ class TreeBlock:
     children: list[TreeBlock] = field(default_factory=list)
 
     def ancestor_at(self, height: int) -> TreeBlock | None:
-        """The block of its chain at a height; None below the tree."""
+        """Return this block's ancestor at a height; None if that is below the tree."""
         node: TreeBlock | None = self
         while node is not None and node.ref.height > height:
             node = node.parent

@@ -77,7 +77,9 @@ class Effort:
 
     @property
     def is_watching(self) -> bool:
-        """Whether it is still worth reading rows to find an unusual case."""
+        """Whether the transaction is simple and not yet found unusual, so that rules should still look for an unusual
+        case.
+        """
         return self.is_simple and not self.is_unusual
 
     def has_room(self, work: int) -> bool:

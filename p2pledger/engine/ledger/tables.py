@@ -160,17 +160,17 @@ class AccountFlag(IntFlag):
     OMNIBUS = 2
     """it holds for beneficiaries, whose shares the ledger records"""
     TRUST_LIMITED = 4
-    """it has limited how much of some asset it accepts"""
+    """The account has limited how much of some asset it accepts."""
     EXPELLED = 8
     """its party is expelled. No guard checks this: it affects the account's signatures, and trades in its name"""
     INDEBTED = 16
-    """it is the debtor of an open obligation"""
+    """The account is the debtor of an open obligation."""
     MERGING = 32
     """it has just been given an owner, and some of its holdings do not count as the owner's yet"""
     PROGRAM = 64
-    """it is a program's"""
+    """The account belongs to a program."""
     POOL = 128
-    """it is a confidential pool's"""
+    """The account belongs to a confidential pool."""
 
 
 class AssetFlag(IntFlag):
@@ -181,7 +181,7 @@ class AssetFlag(IntFlag):
     INACTIVE = 2
     """it has reference data, and is not active"""
     HOLDERS = 4
-    """it has rules about who may hold it, and counters of its holders"""
+    """The asset has rules about who may hold it, and counters of its holders."""
     PERMISSIONED = 8
     """permissions of the ledger name it, its register or its class"""
     UNAPPROVED = 16
@@ -196,15 +196,15 @@ class AssetFlag(IntFlag):
     No guard checks this; bulk settlement still handles its other trades
     """
     MATURED = 256
-    """its redemption's record date or its merger has passed: no units enter or leave its register"""
+    """The record date of the asset's redemption, or its merger, has passed: no units enter or leave its register."""
     COUNTING = 512
-    """it has just got holder rules, and not all of its holders are counted yet"""
+    """The asset has new holder rules, and not all of its holders are counted yet."""
     CLOSED = 1024
-    """its register is closed for a reorganisation"""
+    """The asset's register is closed for a reorganisation."""
     RESTRICTED = 2048
-    """its transfers are restricted by the company's terms"""
+    """The company's terms restrict transfers of the asset."""
     CERTIFICATED = 4096
-    """its units are represented by certificates"""
+    """Certificates represent the asset's units."""
 
 
 _NAMED_HEAD: Final = b"\x95\x02"

@@ -65,7 +65,7 @@ class _Call(Enum):
 
 @dataclass(slots=True)
 class Known:
-    """What discovery remembers of one session."""
+    """The discovery state of one session."""
 
     endpoint: Endpoint | None
     """The other end's listening address, if known."""
@@ -85,7 +85,10 @@ class Discovery:
     def __init__(
         self, book: AddressBook, *, seeds: Iterable[Address] = (), degree: int, port: int = 0, bans: bool = True
     ) -> None:
-        """``port`` is this node's listening port, which it sends with address requests; 0 keeps it private."""
+        """Start discovery.
+
+        ``port`` is this node's listening port, which it sends with address requests; 0 keeps it private.
+        """
         self.book = book
         self.port = port
         self._degree = degree

@@ -202,7 +202,7 @@ class Handshake:
         unix_ms: int | None = None,
         session_key: tuple[Keypair, Delegation] | None = None,
     ) -> None:
-        """``expected_key`` is the node key that a dialled peer must have, if known.
+        """Start a handshake. ``expected_key`` is the node key that a dialled peer must have, if known.
 
         Where both ends understand delegations, ``unix_ms`` is the present time, and ``session_key`` signs for this end.
         """

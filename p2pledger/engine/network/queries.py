@@ -57,7 +57,9 @@ CHECK: Final = "check"
 RECENT: Final = "recent"
 """The kind of the query that follows a stream. It waits in ``stream_waits.py``."""
 _CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
-"""In MessagePack: an array of four, the type of ``Query``, a request number, and the kind."""
+"""Matches the start of a pre-trade check in MessagePack: an array of four, the type of ``Query``, a request number, and
+the kind.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -121,9 +121,9 @@ class Neighbour:
     """Whether payloads are pushed over this session, in both directions."""
     score: int = 0
     not_before_ms: int = 0
-    """The earliest time at which it may be asked to join the mesh again."""
+    """The earliest time at which this neighbour may be asked to join the mesh again."""
     owes: int = 0
-    """The number of payloads that it announced and was asked for, but has not delivered yet."""
+    """The number of requested payloads that this neighbour has announced and not yet delivered."""
     allowance: Allowance = field(default_factory=Allowance)
     known: dict[bytes, None] = field(default_factory=dict)
 

@@ -104,7 +104,7 @@ class Topology:
         return tuple(dict.fromkeys(named))
 
     def check_names(self, known: Sequence[str]) -> Topology:
-        """BadConfiguration if the manifest names a node that the network does not have."""
+        """Return the topology. Raises BadConfiguration if it names a node that the network does not have."""
         for name in self.nodes:
             if name not in known:
                 raise BadConfiguration(

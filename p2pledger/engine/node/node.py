@@ -105,7 +105,10 @@ class Node:
         self.retention = retention_of(archive)
         recovery = recovery or Recovery()
         self.chain, self.certified = replay(genesis, archive, recovery, self.application)
-        """``certified``: the newest outcome whose roots a final header carries, and its height."""
+        """The replayed chain.
+
+        ``certified`` is the newest outcome whose roots a final header carries, with its height.
+        """
         self.epochs = Epochs(genesis)
         self.head = Head(self.chain)
         """The chain that this node follows, and the last reorganisations."""

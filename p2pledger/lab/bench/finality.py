@@ -49,7 +49,7 @@ _MAX_BACKLOG_GROWTH: Final = 0.02
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What to measure: the arrivals of each row, and the plan that they all share."""
+    """The settings of a measurement: the arrivals of each row, and the plan that they all share."""
 
     arrivals: tuple[str, ...]
     runs: int

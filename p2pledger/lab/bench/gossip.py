@@ -37,7 +37,7 @@ _SAMPLES_PER_S: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What to measure. ``loads``: SIZE@ARRIVALS each, such as ``1000@poisson:200``."""
+    """The settings of a measurement. Each of ``loads`` is SIZE@ARRIVALS, such as ``1000@poisson:200``."""
 
     loads: tuple[str, ...]
     runs: int

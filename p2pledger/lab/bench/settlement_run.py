@@ -108,13 +108,16 @@ _INDEXED_WITHIN_S: Final = 600.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run. ``parameters`` replace those of a development network; ``network`` is the text of a network.toml;
-    ``trace``: follow each block through all nodes; ``disk``: the folder below which the nodes keep their data, the
-    system's own for temporary files if it is empty; ``degree``: neighbours of each validator, 0 for all;
-    ``tries_again``: whether orders that a node is too busy for are held back and sent again; ``index``:
-    whether the first node keeps one; ``stages``: whether latencies are split into stages (``stages.py``);
-    ``investors``: of the workload *market*, which always has an index; ``through``: the interface that carries the
-    load (``through/``)."""
+    """The plan of one run.
+
+    ``parameters`` replace those of a development network, and ``network`` is the text of a network.toml. ``disk`` is
+    the folder for the nodes' data; if empty, the system's temporary folder. ``degree`` is the number of neighbours per
+    validator, 0 for all. ``through`` is the interface that carries the load (``through/``). ``investors`` applies to
+    the workload *market*, which always has an index.
+
+    ``trace`` follows each block through all nodes. ``tries_again`` resends the orders that a node is too busy for.
+    ``index`` gives the first node an index. ``stages`` splits latencies into stages (``stages.py``).
+    """
 
     workload: str = "dvp"
     arrivals: str = "fixed:500"

@@ -24,7 +24,7 @@ class Check:
 
 @dataclass(frozen=True, slots=True)
 class FinalityMs:
-    """From the moment a trade was due to the moment its client saw it final; exact, over all committed trades."""
+    """The exact latencies of all committed trades, from the due time until the client saw the trade final."""
 
     p50: float
     p90: float

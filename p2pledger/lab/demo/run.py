@@ -73,7 +73,7 @@ _REFRESH_S: Final = 0.25
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What to run. ``tape`` is the folder of a real tape; without it the trades are generated."""
+    """The settings of the demonstration. ``tape`` is the folder of a real tape; without it the trades are generated."""
 
     validators: int = 4
     seconds: float = 20.0

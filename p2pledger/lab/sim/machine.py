@@ -165,7 +165,7 @@ class Machine:
     drift_ppm: int = 0
     """How much faster than the world's its clock runs, in parts per million."""
     hashes_per_s: int = 1_000
-    """The modelled rate at which it searches for proofs of work."""
+    """The machine's modelled hash rate for proof of work."""
     sends_early: bool = False
     """An injected bug: sends do not wait for the disk."""
     alias: str = ""
@@ -180,7 +180,7 @@ class Machine:
     incarnation: int = 0
     connections: dict[int, Connection] = field(default_factory=dict)
     moments: list[Moment] = field(default_factory=list)
-    """The trace marks of its peer, if that traces. They are not in the run's trace, so tracing changes nothing."""
+    """The peer's trace marks, if it traces. They are not in the run's trace, so tracing changes nothing."""
     has_halted: bool = False
     dies_writing: bool = False
     """Whether the process dies in the middle of its next sync or, if it works in turns, just before it."""
@@ -205,7 +205,7 @@ class Machine:
     _told: set[int] = field(default_factory=set)
     """The sessions that the running peer has been told about."""
     _timer_ms: int | None = None
-    """When the timer is to fire, by its own clock."""
+    """The time at which the timer fires, by the machine's own clock."""
     wire_version: int = 2
     """The newest version of the protocol that it speaks."""
     _clock_error_ms: int = 0

@@ -90,7 +90,8 @@ class Market:
         business: bool = False,
         rules: int = FIRST_RULES,
     ) -> None:
-        """``interval_ms``: how often a block of a chain engine should come; ``depth``: its ``finality_depth``.
+        """Build the genesis. ``interval_ms`` is a chain engine's target block time, and ``depth`` its
+        ``finality_depth``.
 
         ``business``: the genesis has the newest rules, and the members and the register of ``lab.sim.business``.
         In every third seed it also keeps finished records for one day only.

@@ -418,7 +418,7 @@ def _trace(model: Model, came_from: dict[int, int], state: int) -> Iterator[str]
 
 
 def block_name(number: int) -> str:
-    """``1A`` is the first block of view 1; 0 is the genesis."""
+    """Return a block's name: ``1A`` is the first block of view 1. Number 0 is the genesis."""
     return "the genesis" if number == 0 else f"{(number + 1) // 2}{'AB'[(number + 1) % 2]}"
 
 

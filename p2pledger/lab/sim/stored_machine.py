@@ -104,7 +104,7 @@ class Acknowledged(Disk):
         return restart
 
     def adopt_votes(self, votes: Iterable[bytes]) -> None:
-        """Votes that survived a crash without an acknowledgement are durable, and may be sent."""
+        """Accept the votes that survived a crash without an acknowledgement. They are durable, and may be sent."""
         for data in votes:
             _, epoch, view, kind, block, _, _ = msgpack.unpackb(data)
             self._votes.setdefault((epoch, view, kind), VoteRecord(epoch, view, kind, block, data))

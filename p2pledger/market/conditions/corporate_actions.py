@@ -78,7 +78,7 @@ class ActionStatus(IntEnum):
 
     ANNOUNCED = 0
     RECORDING = 1
-    """Its record date has ended, and the holders are being recorded."""
+    """The action's record date has ended, and the holders are being recorded."""
     RECORDED = 2
     """Each holder's entitlement is known. It waits for the payment date, or for the issuer's money."""
     PAYING = 3
@@ -136,7 +136,7 @@ class ActionRow(PartRow):
         return income - income * self.paid_in // self.total_due if self.total else 0
 
     def is_recorded_by(self, time_ms: int) -> bool:
-        """Return whether its record date had ended at this time."""
+        """Return whether the action's record date had ended at this time."""
         return self.status is not ActionStatus.ANNOUNCED and time_ms >= self.record_ms
 
     @property

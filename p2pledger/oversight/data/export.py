@@ -58,7 +58,7 @@ class Part:
 
     @property
     def folder(self) -> Path:
-        """The folder of its table."""
+        """The folder of this file's table."""
         return self.path.parents[self.path.parent.name.startswith("date=")]
 
 

@@ -48,7 +48,7 @@ class Statement:
     text: str
     evidence: tuple[Evidence, ...]
     is_risk: bool = False
-    """Whether it names a risk or a limitation. The summary repeats these; they are not a rating."""
+    """Whether the statement names a risk or a limitation. The summary repeats these; they are not a rating."""
 
 
 def fact(text: str, *evidence: Evidence) -> Statement:

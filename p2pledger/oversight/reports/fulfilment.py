@@ -36,7 +36,7 @@ class Fulfilment(NamedTuple):
     has_parts: bool
     """Whether a settled part was cut from the trade or from one of its successors."""
     is_complete: bool
-    """False if a side is missing. Such a side has ended, but it is unknown how."""
+    """Whether all sides were found. A missing side has ended, with an unknown outcome."""
 
     @property
     def is_open(self) -> bool:

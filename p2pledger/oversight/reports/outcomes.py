@@ -32,7 +32,7 @@ class Timeline:
         """The last block after which the instruction was failing."""
 
     def first_failing(self) -> int:
-        """The first block after which it was failing."""
+        """The first block after which the instruction was failing."""
         unlocked = self._row.irrevocable.height - 1
         until = unlocked if self._holds(is_failing, unlocked) else self.last_failing
         return until and self._first(is_failing, until)

@@ -48,7 +48,8 @@ class Branch:
     goes_on: bool = False
     """Whether the fork rule selects this branch. It is not computed under pow."""
     stake: int = 0
-    """The stake of its producers at the fork, except those that moved to the other branch. (Proof of stake.)"""
+    """The stake of the branch's producers at the fork, except those that moved to the other branch. (Proof of stake.)
+    """
 
 
 @dataclass(frozen=True, slots=True)

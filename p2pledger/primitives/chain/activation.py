@@ -32,7 +32,7 @@ def may_exist(version: int) -> bool:
     """Whether a block may have this rules version: a known one, or one of a newer release.
 
     Its header has the same schema in any case. So a node that cannot execute it still sees that a quorum has moved on,
-    and stops for that reason, instead of taking everybody else for faulty.
+    and stops for that reason, instead of treating all others as faulty.
     """
     return version in RULES_VERSIONS or version > NEWEST_RULES
 

@@ -114,7 +114,7 @@ class Header:
 class Block:
     """A header, the ordered digests of the batches that it orders, and the proposer's seal.
 
-    The seal is a signature under the block's id. It is empty where votes stand for it, and in the genesis block.
+    The seal is a signature under the block's id. It is empty if votes replace it, and in the genesis block.
     """
 
     header: Header

@@ -1,8 +1,8 @@
 """Evidence of double signing: two conflicting signed statements by one key (docs/reference/protocol/consensus.md).
 
-A *statement* is the canonical encoding of a vote, or of a sealed header, ``[header, seal]``. Two of them convict their
-signer by themselves: no chain, no clock and no witness is needed, so every node and the ledger agree. Honest
-keys keep these promises, across crashes too, and evidence of ``kind`` shows that one was broken:
+A *statement* is the canonical encoding of a vote, or of a sealed header, ``[header, seal]``. Two conflicting statements
+convict their signer without any chain, clock or witness, so every node and the ledger agree. Honest keys obey these
+rules, even across crashes, and each kind of evidence shows a violation:
 
     kind 1, votes   In one epoch and view: one block notarised, one block finalised, and never both finalised and
                     nullified. A leader that proposes two blocks in a view has signed two notarise votes.
@@ -106,8 +106,8 @@ def sealed_header(block: Block) -> bytes:
 def confirmed_heights(header: Header) -> range:
     """Return the heights that a sealed header confirms: from the first field of its proof up to its own height.
 
-    Empty where the proof names none (``[confirm_from, ...]`` with one above the own height, or another engine's
-    format).
+    The range is empty if ``confirm_from`` is one above the header's height, or if the proof has another engine's
+    format.
     """
     try:
         proof = decode(header.proof, limit_bytes=len(header.proof), what="proof")
@@ -123,10 +123,10 @@ def check_evidence(
 ) -> Culprit | str:
     """Return the signer that two statements convict, or a stable code that says why they convict nobody.
 
-    ``validators_of`` gives the validators of an epoch, None where they are not known; it is asked about votes only.
-    Whether the key of sealed headers may be punished at all (a delegate's, an authority's; a header's epoch is 0) is
-    for the caller to decide. Codes: ``malformed``, ``mixed_kinds``, ``same_statement``, ``wrong_network``,
-    ``unknown_epoch``, ``unknown_signer``, ``no_contradiction``, ``bad_signature``.
+    ``validators_of`` returns an epoch's validators, or None if they are unknown; only votes need it. For sealed
+    headers, whose epoch is 0, the caller must check that the key is a delegate's or an authority's. Codes:
+    ``malformed``, ``mixed_kinds``, ``same_statement``, ``wrong_network``, ``unknown_epoch``, ``unknown_signer``,
+    ``no_contradiction``, ``bad_signature``.
     """
     try:
         one, other = _statement(first), _statement(second)

@@ -112,7 +112,7 @@ class TurnRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class ForgetRecord(Record):
-    """Unordered batches to drop, and the view below which blocks and certificates that are not final may go."""
+    """A request to delete data: unordered batches, and blocks and certificates below a view that are not final."""
 
     batches: tuple[bytes, ...]
     below_view: int

@@ -54,7 +54,7 @@ __all__ = [
 ]
 
 _MAX_CODE: Final = 255
-"""Object identifiers and the table of work charges give a code one byte."""
+"""The highest operation code. Object identifiers and the table of work charges give a code one byte."""
 _MAX_SEATS: Final = 1_024
 _MAX_STATEMENT: Final = 1_024
 

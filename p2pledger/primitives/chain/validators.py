@@ -38,9 +38,9 @@ class Validator(Formed):
     key: PublicKey
     """The node's public key."""
     weight: Annotated[int, within(1, 2**32 - 1)] = 1
-    """Its voting weight."""
+    """The validator's voting weight."""
     name: Annotated[str, within(0, 64)] = ""
-    """The name of its operator."""
+    """The name of the validator's operator."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -98,7 +98,7 @@ class Vote:
         return vote_message(network_id, self.epoch, self.view, self.kind, self.block)
 
     def is_valid(self, network_id: bytes, validators: Validators) -> bool:
-        """Whether a validator of this epoch signed it."""
+        """Whether a validator of this epoch signed the vote."""
         if self.epoch != validators.epoch or self.signer >= len(validators):
             return False
         key = validators.members[self.signer].key
@@ -155,7 +155,10 @@ class Certificate:
         return tuple([signer for signer, _ in self.signatures])
 
     def is_valid(self, network_id: bytes, validators: Validators) -> bool:
-        """Whether a quorum of this epoch's validators signed it: weight first, then one batch of signatures."""
+        """Whether a quorum of this epoch's validators signed the certificate.
+
+        The weight is checked before the signatures.
+        """
         if self.epoch != validators.epoch or self.signers[-1] >= len(validators):
             return False
         if validators.weight_of(self.signers) < validators.quorum:

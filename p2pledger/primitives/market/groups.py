@@ -1,4 +1,4 @@
-"""The claims that record GLEIF's data about a party, and the way from a company to its ultimate parent."""
+"""The claims that record GLEIF's data about a party, and the chain of parents from a company to its ultimate parent."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ class ExecutionKind(IntEnum):
 
     ACCEPTED = 0
     REPLACED = 1
-    """It was accepted in place of another one, which has no execution of its own for that."""
+    """The order replaced another one, whose end has no execution of its own."""
     FILL = 2
     CANCELLED = 3
     EXPIRED = 4

@@ -15,14 +15,14 @@ __all__ = ["ProposalLine", "ProposalStatement", "ProposalStatus", "Proposals", "
 class ProposalStatus(StrEnum):
     OPEN = "open"
     ACCEPTED = "accepted"
-    """it waits for its time lock or its height"""
+    """The proposal waits for its time lock or its height."""
     ENACTED = "enacted"
     REJECTED = "rejected"
     LAPSED = "lapsed"
     """the deadline passed without a quorum"""
     WITHDRAWN = "withdrawn"
     FAILED = "failed"
-    """it was accepted, but its changes were no longer possible"""
+    """The proposal was accepted, but its changes were no longer possible."""
 
     @property
     def is_pending(self) -> bool:

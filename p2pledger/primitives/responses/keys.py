@@ -18,16 +18,16 @@ class DraftLine:
     salt: str
     """The draft's salt, in hexadecimal."""
     about: tuple[str, ...]
-    """The names of its operations."""
+    """The names of the draft's operations."""
     operations: tuple[str, ...]
-    """Their canonical arrays in hexadecimal, while it is open."""
+    """The operations' canonical arrays in hexadecimal, while the draft is open."""
     expires_ms: int
     signed: tuple[bytes, ...]
     missing: tuple[bytes, ...]
     ended_height: int
     ended_by: bytes
     reason: str
-    """Why it was declined."""
+    """Why the draft was declined."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class GuardiansLine:
     lock_hours: int
     may_suspend: bool
     effective_ms: int
-    """When it can replace the present one; 0: it is in force."""
+    """When this recovery policy can replace the current one; 0 if it is in force."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -45,9 +45,9 @@ class MemberLine:
     account: bytes
     cap: int
     cover: int
-    """The value of its cover, at current prices less haircuts."""
+    """The value of the member's cover, at current prices less haircuts."""
     owes: int
-    """Its net debit in the open cycle, where cash alone is netted; or the central counterparty's exposure to it."""
+    """The member's net debit in the open cycle if only cash is netted; or the central counterparty's exposure to it."""
     is_in_default: bool
 
 
@@ -112,7 +112,7 @@ class NettedLeg:
     decimals: int
     amount: int
     outcome: str
-    """The outcome of its instruction: pending, settled, removed or gridlocked."""
+    """The outcome of the leg's instruction: pending, settled, removed or gridlocked."""
     is_short: bool
     """Whether the instruction was removed for this leg."""
 

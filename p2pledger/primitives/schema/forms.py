@@ -476,11 +476,12 @@ _PLAIN: Final[dict[type, Callable[[str], Field]]] = {
 
 
 def function_of(kind: type[Any], source: str, **names: Any) -> Any:
-    """Generate a function for the records of a kind from one Python expression.
+    """Generate a function for the records of a kind from one Python expression, ``source``.
 
-    In ``source`` `{written}` is what is encoded for the fields of the record `self`, each followed by a comma, and
-    `{first}` the same without those that later rules have added. `{numbered}` is the array of the earliest schema that
-    holds the record: its number, counted from 1, and its fields. ``names`` are the other names that ``source`` uses.
+    It may use three placeholders. `{written}` is the encoded fields of the record `self`, each followed by a comma.
+    `{first}` is the same without the fields that later rules added. `{numbered}` is the array of the earliest schema
+    that holds the record: its number, counted from 1, and its fields. ``names`` are the other names that ``source``
+    uses.
     """
     form = form_of(kind)
     if "{numbered}" in source:
@@ -517,7 +518,7 @@ def _read_and_checked(read: Callable[[Fields], Any], fields: Fields) -> Any:
 
 @once
 def restorer_of(kind: type[Any]) -> Callable[..., Any]:
-    """Makes a record from its encoded values in any of its schemas, which this node has written itself."""
+    """Return a function that builds a record from trusted encoded values, in any of its schemas."""
     names: dict[str, Any] = {}
     form = form_of(kind)
     given = [f"_{at}" for at in range(len(form))]
@@ -653,23 +654,28 @@ class Operation(Formed):
     grown: ClassVar[int]
 
     article: ClassVar[ArticleTerms]
-    """Who may send it."""
+    """The article of the rulebook that says who may send the operation."""
     command: ClassVar[Command]
     work: ClassVar[Work] = Work(5_000, per_byte=3)
-    """Its charge against the capacity of a block. It must also cover rows that its bytes do not show."""
+    """The operation's charge against a block's capacity.
+
+    It must also cover rows that the operation's bytes do not show.
+    """
     revised_work: ClassVar[Mapping[Gate, Work]] = {}
     """Charges that replace ``work`` from a gate on, oldest first."""
     runs_in_stop: ClassVar[bool] = False
-    """Whether it is accepted during a market-wide stop (``features/orders/stop.py`` says which may be)."""
+    """Whether the operation is accepted during a market-wide stop (``features/orders/stop.py`` says which may be)."""
     winds_down: ClassVar[bool] = False
-    """Whether it only serves or ends earlier business, so that an expelled member may still sign it."""
+    """Whether the operation only serves or ends earlier business, so that an expelled member may still sign it."""
     is_urgent: ClassVar[bool] = False
-    """Whether nodes let it overtake queued trades (``engine/node/priority.py``). It is for governance."""
+    """Whether nodes let the operation overtake queued trades (``engine/node/priority.py``). It is for governance."""
     refers_to: ClassVar[Mapping[str, str]] = {}
     """The kind of record that a ``Reference`` field identifies, where that is not the field's name. Clients complete
     prefixes by it. An empty kind must be given in full."""
     retires_as: ClassVar[str] = ""
-    """The kind of record that it creates, if a prefix of its ``id`` should find the record after it has retired."""
+    """The kind of record that the operation creates, if a prefix of its ``id`` should find the record after it has
+    retired.
+    """
 
     def is_open_in_stop(self) -> bool:
         """Return ``runs_in_stop``, unless the fields decide."""

@@ -49,7 +49,7 @@ class Growth:
         return cls(counts, tuple([field.encode(given[field.name]) for field in added]))
 
     def shortened(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
-        """Cut an array that ends with all fields down to the earliest schema that holds it."""
+        """Drop the trailing defaults from a full array, down to the earliest schema that holds its values."""
         for count in self.counts[:-1]:
             omitted = self.counts[-1] - count
             if values[-omitted:] == self.defaults[-omitted:]:

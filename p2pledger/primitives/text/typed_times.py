@@ -41,7 +41,7 @@ _FURTHEST_WEST: Final = NO_OFFSET - 720
 _FURTHEST_EAST: Final = 840
 """Minutes of UTC+14:00: no place is further ahead."""
 _YEAR_2001_MS: Final = 10**12
-"""From here on, to the year 2286, milliseconds have 13 digits; seconds have 10."""
+"""The first millisecond time with 13 digits. Until the year 2286, milliseconds have 13 digits and seconds 10."""
 
 
 def _read(given: str | int) -> tuple[str, int | None]:

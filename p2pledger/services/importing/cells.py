@@ -125,9 +125,9 @@ class Spelling:
         self._order = self._given.dates or max(self._orders, key=self._orders.__getitem__, default="")
 
     def reader(self, column: Column, note: str = "") -> Callable[[Cell], str]:
-        """Return a function from a cell that is no number to its value. It raises a ValueError that names the cause.
+        """Return a function that converts a non-numeric cell to its value, or raises a ValueError that names the cause.
 
-        ``note``: the order or the zone that the header of a date states.
+        ``note`` is the date order or the time zone that the column's header states.
         """
         if column.kind == "reference":
             return partial(self._reference, column)

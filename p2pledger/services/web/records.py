@@ -61,7 +61,7 @@ class _NoNames:
 
 
 NO_NAMES: Final[Telling] = _NoNames()
-"""For records that are written without a state."""
+"""A ``Telling`` that knows no names, for records that are written without a state."""
 _Write: TypeAlias = Callable[[Any, Telling, int], Any]
 """(value, names and decimals, decimals in force) -> JSON."""
 

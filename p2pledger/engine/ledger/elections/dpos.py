@@ -83,7 +83,7 @@ class Delegate:
 
     @property
     def is_faulty(self) -> bool:
-        """Whether this record is reason enough to suspend it."""
+        """Whether this record is bad enough to suspend the delegate."""
         return self.withheld > 0 or 2 * self.missed > self.made + self.missed
 
 

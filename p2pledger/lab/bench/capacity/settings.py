@@ -37,7 +37,10 @@ nodes = ["VENUE-B"]
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What to measure. ``plan`` names workload, validators, engine, network and seed; its rates are not used."""
+    """The settings of a capacity measurement.
+
+    ``plan`` names workload, validators, engine, network and seed; its rates are not used.
+    """
 
     sizes: tuple[int, ...]
     objective_ms: float

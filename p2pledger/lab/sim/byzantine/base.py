@@ -47,7 +47,7 @@ class Villain:
         self.epoch = 0
         """The newest epoch in any message so far."""
         self.deviations = 0
-        """How often it has withheld, changed or added messages."""
+        """How often this node has withheld, changed or added messages."""
 
     @property
     def final_height(self) -> int:

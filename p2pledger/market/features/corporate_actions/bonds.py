@@ -105,7 +105,10 @@ class BondRow(PartRow):
     timer_ms: Annotated[int, since(6)] = 0
     """The time of the bond's timer: the end of the day of ``next_ms``."""
     divisor: Annotated[int, since(6)] = 0
-    """If it is not 0, uneven splits have made the terms apply to ``per / divisor`` units."""
+    """The divisor that uneven splits have introduced: the terms apply to ``per / divisor`` units.
+
+    It is 0 if there is none.
+    """
 
 
 class ServiceBondRule:

@@ -495,7 +495,7 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
 
 
 def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: takes over the next underfunded or closed actions of earlier rules versions. It runs once."""
+    """Scheduled task: migrates the next underfunded or closed actions of earlier rules versions. It runs once."""
     progress, piece = books.row(Resumed, Resumed.key()) or Resumed(), _piece(place)
     keys = [key for key, _ in islice(books.rows(ActionOf, after=progress.after or None), piece)]
     for key in keys:

@@ -45,7 +45,7 @@ CORE_TABLES: Final = frozenset(
 )
 """The tables whose indexes the compiled core updates."""
 BATCH: Final = 512
-"""Older rows that one block indexes. Four legs of an instruction count as one more row."""
+"""The number of pre-upgrade rows that one block indexes. Every four legs of an instruction count as one more row."""
 _FIRST_PAGE: Final = 16
 _PAGE: Final = 1_000
 

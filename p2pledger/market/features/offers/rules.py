@@ -61,7 +61,10 @@ class OfferRow(TableRow):
     placed_height: int
     placed_ms: int
     is_quote: Annotated[bool, since(5)] = False
-    """Whether it is also a posting of the board. The core leaves such a row to these rules, which update both."""
+    """Whether the offer is also a posting of the board.
+
+    The core leaves such a row to these rules, which update both.
+    """
 
 
 def require_offer(books: Books, identifier: bytes) -> OfferRow:

@@ -38,7 +38,7 @@ class DeferredOrder(PartRow):
     asset: bytes
     units_ms: int
     elected: int = 0
-    """The part of its quantity that is held as the outturns of elections."""
+    """The part of the order's quantity that is held as the outturns of elections."""
 
 
 def is_seizure_deferred(books: Books, asset: bytes, before_ms: int) -> bool:

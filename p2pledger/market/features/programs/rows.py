@@ -109,7 +109,7 @@ class Waiting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LastAdmitted(PartRow):
-    """A single row, while wake-ups wait: the party whose turn it was last."""
+    """The party whose wake-up was admitted last. This single row exists while wake-ups wait."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 8

@@ -43,7 +43,7 @@ class Delivery:
     owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
     pledged: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
     steps: list[tuple[BusinessCause, RepoRow | DebtRow]] = field(default_factory=list)
-    """The events that it settles, for statements. Margin needs none."""
+    """The events that the delivery settles, for statements. Margin needs none."""
 
     def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
         """Add a transfer from ``giver`` to ``taker``. A negative amount goes the other way."""

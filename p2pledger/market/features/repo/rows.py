@@ -179,7 +179,7 @@ class RepoRow(PartRow):
     package: bytes
     """Shared by the pieces of a repo, by its successors, and by repos that were paired off."""
     pledged_under: bytes
-    """The reference of its pledged units. A successor keeps it, so they never come free in between."""
+    """The reference of the repo's pledged units. A successor keeps it, so they never become free in between."""
     status: RepoStatus = RepoStatus.PENDING
     next_ms: int = 0
     noted_ms: int = 0
@@ -240,7 +240,7 @@ class RepoRow(PartRow):
 
     @property
     def due_day(self) -> int:
-        """The day of its next step; 0 if it has none."""
+        """The day of the repo's next step; 0 if it has none."""
         if self.is_running:
             return self.rate_day or self.end_day
         return self.start_day if self.is_open else 0
