@@ -24,7 +24,7 @@ from typing import Any
 
 PACKAGE = "p2pledger"
 RELEASED_MODULES = frozenset(Path(__file__).with_name("exported_modules.txt").read_text(encoding="utf-8").split())
-"""The modules of 8b1b3a8 and e67925b, all of which were public, and those of 8f7fdf91 with ``__all__``. A later
+"""The modules of 0.1.0 and 0.2.0, all of which were public, and those of 0.3.0 with ``__all__``. A later
 module is internal unless it has ``__all__``, and then the Python reference must document it. A moved module is public
 under its released paths."""
 BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")

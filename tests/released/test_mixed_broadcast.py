@@ -1,4 +1,4 @@
-"""A node of 8f7fdf91 takes part in a network whose other validators send large batches in pieces."""
+"""A node of 0.3.0 takes part in a network whose other validators send large batches in pieces."""
 
 import subprocess
 import sys

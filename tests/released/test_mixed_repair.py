@@ -1,4 +1,4 @@
-"""Nodes of 8f7fdf91 supply the good copies with which a newer node repairs itself."""
+"""Nodes of 0.3.0 supply the good copies with which a newer node repairs itself."""
 
 import random
 from pathlib import Path

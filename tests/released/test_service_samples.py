@@ -1,4 +1,4 @@
-"""The formats that came after e67925b still open. ``recorder/service_samples.py`` describes the samples."""
+"""The formats that came after 0.2.0 still open. ``recorder/service_samples.py`` describes the samples."""
 
 import sqlite3
 import subprocess

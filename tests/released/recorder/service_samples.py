@@ -1,4 +1,4 @@
-"""Write samples of the formats that came after e67925b: ``python service_samples.py FILE.tar.xz``, under a release.
+"""Write samples of the formats that came after 0.2.0: ``python service_samples.py FILE.tar.xz``, under a release.
 
     crashed/      one validator after SIGKILL, whose newest blocks and votes are only in its record log
     market/       one validator with its index, on which all the following services ran; it holds their keys

@@ -329,7 +329,7 @@ RELEASED_SALTS = {
     '="000777"': "d7cbbd52b8ca12733ed962d009926da7",
     "1778.0": "a71f5d6431ebd02bb7e35c4c264fd330",
 }
-"""By ``reference_salt`` of release 8f7fdf91."""
+"""By ``reference_salt`` of release 0.3.0."""
 
 
 @SCANS

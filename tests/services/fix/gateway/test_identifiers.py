@@ -75,7 +75,7 @@ async def test_an_order_identifier_reaches_no_other_firms_order(site):
 
 
 def as_released(folder):
-    """Give a store the columns and the keys of 8f7fdf91, which knew no firms."""
+    """Give a store the columns and the keys of 0.3.0, which knew no firms."""
     with Store(folder) as store:
         Rows(store)
     with closing(sqlite3.connect(folder / FILE)) as db:
