@@ -43,7 +43,9 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         ledger, money = cluster.ledger(), ("--money", CASH)
         bad = lantern(tmp_path / "bad", transaction("STOCK_RETRACTION", "2024-08-01", "C-1"))
         said = run("import", bad, *money, "--isin", "common=XX", code=2).talk
-        assert [each for each in ("2 errors", "ended twice", "XX is no ISIN") if each not in said] == []
+        assert [
+            each for each in ("2 errors", "ended by two transactions", "XX is not an ISIN") if each not in said
+        ] == []
         assert "nothing was sent" in run("import", package, *money, "--dry-run").data
         assert COMPANY not in ledger.names(fresh=True).accounts
 
@@ -53,7 +55,7 @@ def test_a_company_from_import_to_export(p2pledger, tmp_path):
         report = run("import", package, *money, "--json").values
         assert report["entered"] == report["entries"] - importer.MAX_IMPORTED
         assert "; 0 of " in run("import", package, *money).data
-        assert "another history" in run("import", lantern(tmp_path / "other"), *money, code=2).talk
+        assert "a different history" in run("import", lantern(tmp_path / "other"), *money, code=2).talk
 
         founding = [["Founder One", "Common", "10000", "100.00", "0", "10000", "83.33"]]
         assert rows("show", COMPANY, "--at", "2020-06-01")[:1] == founding

@@ -172,7 +172,7 @@ class AddressBook:
 
     def __init__(self, secret: bytes) -> None:
         if len(secret) != 32:
-            raise InvalidInput("the secret of an address book has 32 bytes", code="usage")
+            raise InvalidInput("the secret of an address book must have 32 bytes", code="usage")
         self._secret = secret
         self._choices = 0
         self._entries: dict[Endpoint, Entry] = {}
@@ -427,7 +427,10 @@ class AddressBook:
         entry.key = fields.binary("key", most=32)
         is_tried, places = fields.boolean("is_tried"), fields.array("places", most=_MOST_PLACES)
         if endpoint in self._entries or is_tried == bool(places):
-            raise PeerFault("an entry of an address book has no slot, or two", code="malformed")
+            raise PeerFault(
+                "an entry of an address book must be in either the tried table or the new table, not both or neither",
+                code="malformed",
+            )
         self._entries[endpoint] = entry
         if is_tried:
             bucket, place = self._tried_place(endpoint)
@@ -436,7 +439,7 @@ class AddressBook:
             self._enter_tried(entry)
         for number in places:
             if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < MOST_NEW:
-                raise PeerFault("an address book has no such slot", code="malformed")
+                raise PeerFault("an entry of an address book names a slot that does not exist", code="malformed")
             at = divmod(number, BUCKET_SIZE)
             if at[1] in self._new.get(at[0], {}):
                 raise PeerFault("two entries of an address book share a slot", code="malformed")

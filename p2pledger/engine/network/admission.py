@@ -78,13 +78,13 @@ class Admission:
     def _refusal(self, identity: Identity) -> tuple[str, str] | None:
         key, role = identity.node_key, identity.role
         if key == self._own_key and role != CLIENT:
-            return "self", "a node does not connect to itself"
+            return "self", "a node cannot connect to itself"
         if role not in (VALIDATOR, OBSERVER, CLIENT):
             return "unknown_role", f"role {role} is unknown"
         if self.is_open or key == self._own_key or self._is_validator(key):
             return None
         if role == VALIDATOR:
-            return "not_a_validator", "this key is not a validator's"
+            return "not_a_validator", "this key does not belong to a validator"
         if self._state is None:
             return None if key in self._first_keys else STRANGER
         return self._gatekeeper(self._state(), key, identity.name, is_client=role == CLIENT)

@@ -91,9 +91,11 @@ class Branches:
         """
         blocks = [Block.decode(data) for data in datas]
         if any(upper.header.parent != lower.id for upper, lower in pairwise(blocks)):
-            raise PeerFault("a block of a branch is not the parent of the previous one", code="bad_branch")
+            raise PeerFault(
+                "the peer sent a branch in which a block is not the parent of the previous one", code="bad_branch"
+            )
         if blocks and blocks[0].id not in self._asked.get(key, ()):
-            raise PeerFault("a branch does not begin with a block that was asked for", code="bad_branch")
+            raise PeerFault("the peer sent a branch that does not begin with a requested block", code="bad_branch")
         download, overdue = self._downloads.get(key), self._overdue.get(key)
         if blocks and (download is None or blocks[0].id != download.wanted):
             if overdue is None or blocks[0].id != overdue.wanted:

@@ -45,7 +45,7 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
     if 0 < height < node.retention.first_height:
         raise Pruned(f"block {height}", node.retention.first_height)
     if data is None:
-        raise PeerFault(f"there is no final block of height {height} here", code="unknown_height")
+        raise PeerFault(f"this node has no final block of height {height}", code="unknown_height")
     block = Block.decode(data)
     batches = [node.batch(digest) for digest in block.digests]
     codes = node.archive.receipts(height) or b""
@@ -54,7 +54,7 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
     def scanned() -> Iterator[tuple[core.Columns, int]]:
         for batch in batches:
             if batch is None:
-                raise PeerFault(f"a batch of block {height} is not held here any more", code="unknown_batch")
+                raise PeerFault(f"this node no longer stores a batch of block {height}", code="unknown_batch")
             columns = core.scan_batch(batch, node.genesis.network_id, limits)
             yield from ((columns, at) for at in range(columns.count))
 
@@ -74,7 +74,7 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
                 return TransactionsAnswer(height, block.header.time_ms, tuple(lines), index)
             receipt = codes[4 * index : 4 * index + 4]
             if len(receipt) < 4:
-                raise PeerFault(f"the receipts of block {height} are not held here", code="unknown_receipts")
+                raise PeerFault(f"this node does not store the receipts of block {height}", code="unknown_receipts")
             code, operation = int.from_bytes(receipt[:2], "big"), int.from_bytes(receipt[2:], "big")
             lines.append(TransactionLine(index, identifier, code, operation, signed))
             size += len(signed) + _LINE_BYTES

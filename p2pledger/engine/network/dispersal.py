@@ -227,7 +227,7 @@ class Dispersal:
         if not self._host.may_ask(session, len(request.indexes)) or sent is None:
             return
         if any(index >= sent.head.pieces_count for index in request.indexes):
-            raise PeerFault("the peer requested a piece that its head does not list", code="bad_piece")
+            raise PeerFault("the peer requested a piece that the batch's announcement does not list", code="bad_piece")
         data, piece_bytes = if_intact(self._node.batch, sent.head.digest), sent.head.piece_bytes
         if data is None:
             return
@@ -259,7 +259,10 @@ class Dispersal:
     def _take_head(self, session: PeerSession, head: BatchHead) -> None:
         host, parameters = self._host, self._node.parameters
         if head.size_bytes > parameters.max_batch_bytes:
-            raise PeerFault(f"a head announces a batch of {head.size_bytes} bytes", code="too_large")
+            raise PeerFault(
+                f"the peer announced a batch of {head.size_bytes} bytes, which exceeds max_batch_bytes",
+                code="too_large",
+            )
         if not self._is_validator(session.key):  # It may be one in an epoch that this node has not reached.
             self._report_drop(session.key, "unknown_maker")
             return
@@ -295,7 +298,7 @@ class Dispersal:
         if assembly is None:
             self._keep_early(session, piece)
         elif not assembly.matches(index, piece.data):
-            raise PeerFault("a piece does not match its head", code="bad_piece")
+            raise PeerFault("a piece of a batch does not match the batch's announcement", code="bad_piece")
         elif index not in assembly.pieces:
             assembly.pieces[index] = piece.data
             if session is assembly.maker and self._key.startswith(assembly.head.relay(index)):

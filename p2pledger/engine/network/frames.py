@@ -23,7 +23,7 @@ MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
 def frame(payload: bytes) -> bytes:
     """Return the frame for a payload. Raises ValueError if the payload is empty or too large."""
     if not 0 < len(payload) <= MESSAGE_LIMIT_BYTES:
-        raise ValueError(f"a payload of {len(payload)} bytes does not fit a frame")
+        raise ValueError(f"a payload of {len(payload)} bytes is too large for one frame")
     return len(payload).to_bytes(HEADER_BYTES, "big") + payload
 
 
@@ -62,7 +62,7 @@ class FrameReader:
                 f"a frame announces {size_bytes} bytes; {self.limit_bytes} are allowed", code="frame_too_large"
             )
         if size_bytes == 0:
-            raise PeerFault("a frame is empty", code="empty_frame")
+            raise PeerFault("the other end sent an empty frame", code="empty_frame")
         end = HEADER_BYTES + size_bytes
         if len(buffer) < end:
             return None

@@ -213,7 +213,7 @@ class Freshness:
 
     def confirmed(self, session: PeerSession, message: Confirmation) -> None:
         if message.sent_ms > self._probed_ms:
-            raise PeerFault("a confirmation answers no probe", code="unasked")
+            raise PeerFault("the peer confirmed a freshness probe that this node never sent", code="unasked")
         session.probe_due_ms = 0
         session.final_height = max(session.final_height, message.final_height)
         times = {} if self._is_direct else {key: message.sent_ms - age_ms for key, age_ms in message.others}

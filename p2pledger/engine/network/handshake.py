@@ -141,7 +141,7 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
     fields = Fields(values, what="refuse", count=3, version=3)
     code, sentence = fields.text("code", most=64), fields.text("sentence", most=_MAX_SENTENCE_BYTES)
     if not _CODE.fullmatch(code):
-        raise PeerFault("the refuse message has an invalid code", code="malformed")
+        raise PeerFault("the handshake's refuse message has an invalid code", code="malformed")
     return Refuse(code, sentence)
 
 
@@ -240,7 +240,7 @@ class Handshake:
             if isinstance(message, Refuse):
                 raise Refused(message.sentence, code=message.refusal_code)
             if not isinstance(message, Hello):
-                raise PeerFault("the first frame is not hello", code="malformed")
+                raise PeerFault("the handshake must begin with a hello message", code="malformed")
             self.claimed = message
             version = self._check(message)
             self._proved = Identity(message.node_key, message.role, message.name, version)
@@ -250,11 +250,14 @@ class Handshake:
                 raise Refused(sentence, code=code)
             case Accept(version):
                 if version not in WIRE_VERSIONS:
-                    raise PeerFault(f"accept names wire version {version}", code="unknown_wire_version")
+                    raise PeerFault(
+                        f"the accept message of the handshake names the unsupported wire version {version}",
+                        code="unknown_wire_version",
+                    )
                 self.identity = self._proved
                 return None
             case _:
-                raise PeerFault("hello came twice", code="malformed")
+                raise PeerFault("the other end sent its hello message twice", code="malformed")
 
     def _check(self, hello: Hello) -> int:
         """Validate the other end's ``hello``, and return the wire version to use."""
@@ -285,7 +288,9 @@ class Handshake:
         # As the other side saw them: its own certificate first.
         message = hello_message(local.genesis_hash, hello.role, self._peer_certificate, self._certificate)
         if not verify(self._signer_of(hello), hello.signature, message):
-            raise PeerFault("the signature of hello is not valid for this TLS session", code="bad_signature")
+            raise PeerFault(
+                "the signature of the hello message is not valid for this TLS session", code="bad_signature"
+            )
         refusal = self._admit(Identity(hello.node_key, hello.role, hello.name))
         if refusal is not None:
             code, sentence = refusal
@@ -298,11 +303,11 @@ class Handshake:
         if delegation is None:
             return hello.node_key
         if self._unix_ms is None:
-            raise PeerFault("hello has a delegation, which was not negotiated", code="malformed")
+            raise PeerFault("the hello message delegates to a session key, which was not negotiated", code="malformed")
         if not delegation.is_signed_by(hello.node_key):
-            raise PeerFault("the node key has not signed the delegation in hello", code="bad_signature")
+            raise PeerFault("the session key in the hello message is not signed by the node key", code="bad_signature")
         if delegation.expires_ms <= self._unix_ms:
-            raise PeerFault("the session key has expired by this end's clock", code="delegation_expired")
+            raise PeerFault("the session key has expired, according to the receiver's clock", code="delegation_expired")
         return delegation.session_key
 
     @staticmethod

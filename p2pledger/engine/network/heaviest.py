@@ -154,7 +154,9 @@ class HeaviestTalk(Talk):
         blocks = [Block.decode(data) for data in datas]
         require_linked(blocks)
         if certificate:
-            raise PeerFault("there are no certificates in this network", code="bad_chain")
+            raise PeerFault(
+                "the peer sent a certificate, but this network's consensus engine uses none", code="bad_chain"
+            )
         newest, node = blocks[-1], self._node
         is_news = self._sync.is_long(zip(blocks, datas, strict=True))
         connects = self._is_known(blocks[0].header.parent)
@@ -230,7 +232,7 @@ class HeaviestTalk(Talk):
                 if session is not None and not self._is_far_ahead(session):
                     self._want_branch(session, block_id)
             case _:
-                raise AssertionError(f"nobody obeys {effect!r}")
+                raise AssertionError(f"no handler exists for effect {effect!r}")
 
     def _announce(self, block: Block) -> None:
         """Announce a block to the peers that are not known to have it."""

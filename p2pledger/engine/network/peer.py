@@ -528,13 +528,13 @@ class Peer:
         check everything, such as an epoch's validators or a batch's transactions, so nobody is disconnected for it.
         """
         if self._relay is None:
-            raise PeerFault("nothing is relayed in this network", code="wrong_role")
+            raise PeerFault("the peer sent a relay message, but this network does not use relaying", code="wrong_role")
         self.has_news = True
         for delivery in self._relay.receive(session.key, message, self.now_ms):
             try:
                 inner = decode_message(delivery.data)
                 if not isinstance(inner, _SPREAD):
-                    raise PeerFault(f"{type(inner).__name__} is not relayed", code="wrong_role")
+                    raise PeerFault(f"messages of type {type(inner).__name__} may not be relayed", code="wrong_role")
                 may_pass = self.node.may_pass_on(inner.data) if isinstance(inner, BatchMessage) else True
                 if may_pass is False:
                     raise PeerFault("a relayed batch is malformed or unsigned", code="malformed_batch")
@@ -827,7 +827,7 @@ class Peer:
         if points >= LIMIT_POINTS:
             if self._discovery is not None:
                 self._discovery.offended(sender, self.now_ms)
-            self._disconnect(offender, code, "it violated the protocol")
+            self._disconnect(offender, code, "the peer violated the protocol")
 
     def _set_timer(self) -> None:
         times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]

@@ -137,5 +137,5 @@ def _read_blocks(node: Node, head: LogHead, height: int) -> tuple[list[_Stored],
 
 def _kept(data: bytes | None) -> bytes:
     if data is None:  # Pruning runs in another thread.
-        raise NoAnswer("not_ready", "a block of the log has just been pruned: ask again")
+        raise NoAnswer("not_ready", "a block of the log was pruned during the query: try again")
     return data

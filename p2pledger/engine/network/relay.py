@@ -260,7 +260,7 @@ class Relay:
         A payload that was seen before is not spread again.
         """
         if not 0 < len(data) <= MAX_PAYLOAD_BYTES:
-            raise ValueError(f"a payload of {len(data)} bytes")
+            raise ValueError(f"a relayed payload must have 1 to {MAX_PAYLOAD_BYTES} bytes, not {len(data)}")
         self._now_ms = now_ms
         messages: tuple[Message, ...]
         if len(data) <= MAX_SMALL_PAYLOAD_BYTES:
@@ -382,7 +382,7 @@ class Relay:
         # The last one is what is left: of no other length can the whole be what the head says.
         size_bytes = min(PIECE_BYTES, coming.head.size_bytes - PIECE_BYTES * piece.index)
         if len(piece.data) != size_bytes or sha256(piece.data).digest() != expected:
-            raise PeerFault("a piece of a payload is not the one that its head names", code="bad_piece")
+            raise PeerFault("a piece of a relayed payload does not match the payload's announcement", code="bad_piece")
         coming.pieces[piece.index] = piece
         coming.due_ms = self._now_ms + self._patience_ms
         for other in coming.waiting:

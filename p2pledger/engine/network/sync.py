@@ -65,7 +65,7 @@ def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession
 def require_linked(blocks: list[Block]) -> None:
     """Raise PeerFault ``bad_chain`` if the list is empty, or a block is not the parent of the next."""
     if not blocks or any(later.header.parent != earlier.id for earlier, later in pairwise(blocks)):
-        raise PeerFault("the blocks of a chain segment are not linked", code="bad_chain")
+        raise PeerFault("the blocks of a chain segment do not form a chain", code="bad_chain")
 
 
 @dataclass(slots=True)

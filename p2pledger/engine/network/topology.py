@@ -196,7 +196,7 @@ def _topology(values: Mapping[str, Any]) -> Topology:
             seen[node] = region.name
     items = values.get("links", [])
     if not isinstance(items, list):
-        raise BadConfiguration("links are given as [[links]]")
+        raise BadConfiguration("links must be written as [[links]] tables")
     overrides = tuple(_override(item, number, regions) for number, item in enumerate(items, 1))
     topology = Topology(default, _rate(network, "[network]") or 0, regions, overrides)
     if "latency_ms" not in network:
@@ -223,7 +223,7 @@ def _region(name: str, values: Any) -> Region:
     table = _table(values, place, ("nodes", "bandwidth_mbit"))
     nodes = table.get("nodes", [])
     if not isinstance(nodes, list) or not all(isinstance(node, str) and node for node in nodes):
-        raise BadConfiguration(f"nodes in {place} must be a list of names, not {nodes!r}")
+        raise BadConfiguration(f"'nodes' in {place} must be a list of names, not {nodes!r}")
     return Region(name, tuple(nodes), _rate(table, place))
 
 
@@ -234,7 +234,7 @@ def _override(values: Any, number: int, regions: Sequence[Region]) -> Override:
         case [str(one), str(other)] if one and other:
             between = one, other
         case wrong:
-            raise BadConfiguration(f"between in {place} must be two names, not {wrong!r}")
+            raise BadConfiguration(f"'between' in {place} must be two names, not {wrong!r}")
     known = [region.name for region in regions] + [node for region in regions for node in region.nodes]
     for name in between:
         if regions and name not in known:
@@ -245,7 +245,7 @@ def _override(values: Any, number: int, regions: Sequence[Region]) -> Override:
     if len(kinds) == 2:
         raise BadConfiguration(f"{place} must be between two regions or between two nodes, not {' and '.join(between)}")
     if kinds == {False} and between[0] == between[1]:
-        raise BadConfiguration(f"{place} is between {between[0]!r} and itself")
+        raise BadConfiguration(f"{place} links {between[0]!r} to itself")
     return Override(between, **_link_settings(table, place, is_link=True))
 
 

@@ -182,7 +182,9 @@ class VotingTalk(Talk):
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
             raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
         if any(self._host.genesis.excludes(block.header) for block in blocks):
-            raise PeerFault("a chain segment was abandoned by a restart", code="abandoned_block")
+            raise PeerFault(
+                "the peer sent a chain segment that a network restart has abandoned", code="abandoned_block"
+            )
         if certificate.view // VIEWS_PER_RESTART != self._node.final_block.header.view // VIEWS_PER_RESTART:
             return  # A restart lies between, so the validators known here cannot verify it.
         validators = self._node.validators_of(certificate.epoch)
@@ -261,7 +263,7 @@ class VotingTalk(Talk):
             case consensus.WantCertificates(from_view, to_view):
                 host.send_all(WantCertificates(from_view, to_view))
             case _:
-                raise AssertionError(f"nobody obeys {effect!r}")
+                raise AssertionError(f"no handler exists for effect {effect!r}")
 
     def _mark_vote(self, message: consensus.Proposal | Vote | Certificate) -> None:
         """Emit the trace mark of this node's vote. A proposal counts as its proposer's vote."""

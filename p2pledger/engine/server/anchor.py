@@ -51,7 +51,9 @@ def check_receipts(batches: Sequence[core.Columns], codes: bytes, above: Header)
     """Verify the receipts against the root in the next header."""
     ids = b"".join(batch.ids for batch in batches)
     if 8 * len(codes) != len(ids) or core.receipts_root(ids, codes) != above.parent_receipts_root:
-        raise PeerFault(f"the receipts of block {above.height - 1} are not the certified ones", code="bad_receipts")
+        raise PeerFault(
+            f"the receipts of block {above.height - 1} do not match the certified header", code="bad_receipts"
+        )
 
 
 def final_block(store: Store, height: int) -> Block:
@@ -84,7 +86,7 @@ def check_blocks(
         batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
         if above is not None:
             if above.header.parent != block.id:
-                raise PeerFault(f"block {above.height} does not follow the block below it", code="broken_chain")
+                raise PeerFault(f"block {above.height} is not a child of the previous block", code="broken_chain")
             receipts = store.receipts(block.height)
             check_receipts(batches, b"" if receipts is None else receipts.codes, above.header)
         pause()
@@ -106,7 +108,7 @@ def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...]
         headers.append(Block.decode(stored.data).header.encode())
         if stored.certificate is not None:
             return tuple(headers), stored.certificate
-    raise PeerFault(f"no finalisation from height {height} on is stored", code="no_certificate")
+    raise PeerFault(f"no finality certificate is stored for height {height} or above", code="no_certificate")
 
 
 def _named_snapshot(
@@ -126,7 +128,7 @@ def _named_snapshot(
     except DamagedStore as error:
         raise PeerFault(error.what, why=error.why, code="bad_snapshot") from None
     if (snapshot.block_id, snapshot.state_root) != (above.parent, above.parent_state_root):
-        raise PeerFault(f"snapshot {height} is not the state that block {above.height} names", code="wrong_root")
+        raise PeerFault(f"snapshot {height} does not match the state root in block {above.height}", code="wrong_root")
     return snapshot
 
 

@@ -469,7 +469,7 @@ class Driver:
                 self._halt = effect
                 return
             else:
-                raise AssertionError(f"nobody obeys {effect!r}")
+                raise AssertionError(f"no handler exists for effect {effect!r}")
 
     # --- sending ----------------------------------------------------------------------------------------------------
 

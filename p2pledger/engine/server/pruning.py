@@ -192,7 +192,10 @@ class Pruner:
             block = Block.decode(stored.data)
             header = block.header
             if header.parent_state_root != state.root():
-                raise PeerFault(f"block {block.height} does not follow from those below it", code="foreign_state_root")
+                raise PeerFault(
+                    f"the parent state root in block {block.height} does not match the state after the previous block",
+                    code="foreign_state_root",
+                )
             if header.epoch and stored.certificate is not None and store.turn(header.epoch + 1) is None:
                 turn = turn_of(state, [header], Certificate.decode(stored.certificate.data))
                 store.commit([TurnRecord(header.epoch + 1, turn.encode())])

@@ -105,7 +105,7 @@ def _block_answer(ask: _Ask, height: int) -> BlockAnswer:
 
 def _held(part: bytes) -> bytes:
     if not part:
-        raise P2PLedgerError("it has no good copy")
+        raise P2PLedgerError("the peer has no undamaged copy")
     return part
 
 
@@ -192,7 +192,7 @@ class Repairer:
         def checked(data: bytes) -> Block:
             block = self._sealed(data)
             if (block.id, block.height) != (block_id, height):
-                raise PeerFault(f"its block {height} is not the final one", code="other_block")
+                raise PeerFault(f"the peer's block {height} is not the final block of that height", code="other_block")
             return block
 
         if block := _intact(lambda: checked(store.final_block(height) or b"")):
@@ -210,7 +210,7 @@ class Repairer:
         else:
             is_right = bool(block.seal) and verify(block.header.proposer, block.seal, SEAL_TAG + block.id)
         if not is_right:
-            raise PeerFault(f"its block {block.height} has a wrong seal", code="bad_seal")
+            raise PeerFault(f"the peer's block {block.height} has an invalid seal", code="bad_seal")
         return block
 
     def _batches(self, block: Block) -> list[core.Columns]:
@@ -236,7 +236,9 @@ class Repairer:
             data = reply_of(BatchAnswer, "batch", ask("batch", digest)).batch
             columns = signed_columns(data, self._genesis.network_id, self._genesis.parameters)
             if columns is None or columns.digest != digest:
-                raise PeerFault(f"its batch {digest.hex()} is another one, or unsigned", code="bad_batch")
+                raise PeerFault(
+                    f"the peer sent a different or unsigned batch for digest {digest.hex()}", code="bad_batch"
+                )
             return BatchRecord(digest, columns.maker, columns.sequence, data), columns
 
         return self._fetch(f"batch {digest.hex()}", fetch)
@@ -352,9 +354,11 @@ class Repairer:
         offers = reply_of(StorageAnswer, "storage", ask("storage")).snapshots
         height, size_bytes = min((offer for offer in offers if min_height <= offer[0] < 2**62), default=(0, 0))
         if not height:
-            raise P2PLedgerError("it offers none")
+            raise P2PLedgerError("the peer offers no suitable snapshot")
         if 2 * size_bytes > shutil.disk_usage(self._store.directory).free:
-            raise P2PLedgerError(f"its snapshot of {size_bytes:,} bytes is more than half of the free disk space here")
+            raise P2PLedgerError(
+                f"the peer's snapshot of {size_bytes:,} bytes needs more than half of this node's free disk space"
+            )
         own_height = self._store.final_height
         while self._store.final_height <= height:
             self._extend(ask)
@@ -368,7 +372,9 @@ class Repairer:
             while (answer := reply_of(ChunkAnswer, "snapshot", ask("snapshot", height, cursor))).chunk:
                 cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk)
                 if got_bytes > size_bytes:
-                    raise PeerFault(f"its snapshot is longer than the {size_bytes} bytes it offered", code="too_large")
+                    raise PeerFault(
+                        f"the peer's snapshot is longer than the {size_bytes} bytes it offered", code="too_large"
+                    )
                 yield answer.chunk
 
         root = above.parent_state_root
@@ -381,15 +387,15 @@ class Repairer:
         first = store.final_height + 1
         while not finalisation:
             if len(blocks) == _MAX_UNPROVED:
-                raise P2PLedgerError(f"it has no finalisation above height {first}")
+                raise P2PLedgerError(f"the peer has no finality certificate above height {first}")
             answer = _block_answer(ask, first + len(blocks))
             blocks.append(self._sealed(_held(answer.block)))
             finalisation = answer.finalisation
         if (blocks[0].header.parent, blocks[0].height) != (store.final_id(first - 1), first):
-            raise PeerFault(f"its block {first} does not follow the newest one here", code="broken_chain")
+            raise PeerFault(f"the peer's block {first} is not a child of this node's newest block", code="broken_chain")
         epoch_blocks = self._genesis.parameters.epoch_blocks
         if any(block.height > (block.header.epoch + 1) * epoch_blocks for block in blocks):
-            raise PeerFault("it offers a closing block, which is no part of the chain", code="closing_block")
+            raise PeerFault("the peer offers a closing block, which is not part of the chain", code="closing_block")
         epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // epoch_blocks)
         self.validators(epoch).check([block.header.encode() for block in blocks], finalisation)
         store.commit([_certificate_record(finalisation)])

@@ -88,7 +88,7 @@ class Sources:
                 self._nursery.start_soon(self._hold, name, self._places[name], tried)
                 await tried.wait()
         if name not in self._clients:
-            raise P2PLedgerError(self._failures.get(name, ("its address has changed",))[0])
+            raise P2PLedgerError(self._failures.get(name, ("the peer's address has changed",))[0])
         asked_s = trio.current_time()
         try:
             result = await in_time(self._clients[name][0].query(kind, *arguments))
@@ -97,7 +97,7 @@ class Sources:
                 waited_s = trio.current_time() - asked_s
                 self._credit_s[name] = self._credit_s.get(name, 2 * ANSWER_S) + earned_s - waited_s
                 if self._credit_s[name] < 0:
-                    raise TimedOut(f"it sends less than {_MIN_BYTES_PER_S // 1_024} KiB a second")
+                    raise TimedOut(f"the peer sends less than {_MIN_BYTES_PER_S // 1024} KiB a second")
         except P2PLedgerError as error:
             if not isinstance(error, RequestFailed):
                 self._failed(name, error)

@@ -70,7 +70,7 @@ def require_not_ended(directory: Path, genesis: Genesis) -> None:
     path = directory / ENDED_FILE
     if path.exists() and path.read_bytes() not in genesis.hashes[:-1]:
         raise BadConfiguration(
-            "this node has left its chain for a restart",
+            "this node has left its chain for a restart of the network",
             where=str(directory),
             why="a further vote could finalise a block that the restart does not keep",
             hint="When the members have signed: p2pledger network restart accept "
@@ -88,6 +88,6 @@ def require_no_stop(directory: Path) -> None:
     if (reason := recorded_stop(directory)) is None:
         return
     if (directory / CHAIN_FILE).exists():
-        what = "this node stopped for safety, and waits for its operator"
+        what = "this node stopped for safety, and will not start until its operator clears the stop"
         raise BadConfiguration(what, where=str(directory), why=reason, hint=STOP_HINT, code="safety_stop")
     clear_stop(directory)

@@ -121,7 +121,7 @@ def _damage_of(values: dict[str, object]) -> Damage:
 
 def _natural(value: object) -> int:
     if type(value) is not int or not 0 <= value < 2**62:
-        raise ValueError("not a natural number")
+        raise ValueError("not a non-negative integer")
     return value
 
 
@@ -394,7 +394,7 @@ class Scrubber:
             raise PeerFault("its receipts are missing", code="bad_receipts")
         if (above := _block_above(reader, height)) is not None:
             if above.header.parent != block.id:
-                raise PeerFault("the block above it has another parent", code="broken_chain")
+                raise PeerFault("the next block names a different parent", code="broken_chain")
             check_receipts(batches, receipts.codes, above.header)
 
     def _check_snapshot(self, reader: Store, height: int, pause: Callable[[], None]) -> None:

@@ -71,7 +71,7 @@ class WatchedSigner(Keypair):
 
     def _request(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
         if self.trouble:
-            raise SignerFailed("the node's signer is away", why=self.trouble, code="signer_away")
+            raise SignerFailed("the node's signer is unavailable", why=self.trouble, code="signer_away")
         try:
             return _in_time(sign)
         except SignerFailed as error:

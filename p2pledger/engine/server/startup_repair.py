@@ -174,4 +174,4 @@ def stored_answer(store: Store, query: Query) -> Answer:
             return Answer(query.request, "", tuple(parts))
         case "batch", (bytes(digest),) if len(digest) == 32 and (data := part(partial(store.batch, digest))):
             return Answer(query.request, "", (data,))
-    return Answer(query.request, DamagedStore.code, ("it repairs its own store, and has no good copy",))
+    return Answer(query.request, DamagedStore.code, ("the node is repairing its own store, and has no undamaged copy",))

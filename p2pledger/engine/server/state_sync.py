@@ -129,9 +129,9 @@ class StateSync:
         first = min((source.first_height for source in self._sources), default=0)
         if first > 1 and self._config.seeds is None:  # Seeds may lead to an archive.
             raise NodeStopped(
-                f"no peer gave a snapshot, and they keep blocks only from height {first} on",
+                f"no peer supplied a snapshot, and the peers keep blocks only from height {first} on",
                 why=causes,
-                hint="Add an archive, or a node with a snapshot, as a peer",
+                hint="Add an archive node, or a node with a snapshot, as a peer",
                 code="blocks_pruned",
             )
         sentence = f"no peer gave a snapshot, so this node fetches all blocks: {causes}"
@@ -201,17 +201,17 @@ class StateSync:
             self._journal.write("warning", event, (*who, ("code", error.code), ("sentence", source.cause)))
 
     def _check_size(self, size_bytes: int) -> None:
-        what = f"its snapshot has {size_bytes / _MIB:,.1f} MiB"
+        what = f"the peer's snapshot has {size_bytes / _MIB:,.1f} MiB"
         if self._config.limits_snapshots and size_bytes > self._config.max_snapshot_mib * _MIB:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
         if size_bytes > memory().limit_bytes:
-            raise P2PLedgerError(f"{what}, which is more than the memory here", code="too_large")
+            raise P2PLedgerError(f"{what}, which is more than this machine's memory", code="too_large")
         if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
-            raise P2PLedgerError(f"{what}, which is more than half of the free disk space here", code="too_large")
+            raise P2PLedgerError(f"{what}, which is more than half of this node's free disk space", code="too_large")
 
     async def _install(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:
         if not 0 < height < 2**62:
-            raise PeerFault(f"it offers a snapshot of height {height}", code="malformed")
+            raise PeerFault(f"the peer offers a snapshot of the invalid height {height}", code="malformed")
         above = (await fetch_finality(client, chain, height + 1, self._turns.append)).header
         records = await self._block_below(client, above)
         records += [TurnRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._turns, 2)]
@@ -264,9 +264,11 @@ class StateSync:
             waited_s += trio.current_time() - asked_s
             cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk) + _FRAME_BYTES
             if got_bytes > size_bytes:
-                raise PeerFault(f"its snapshot is longer than the {size_bytes} bytes it offered", code="too_large")
+                raise PeerFault(
+                    f"the peer's snapshot is longer than the {size_bytes} bytes it offered", code="too_large"
+                )
             if waited_s > 2 * ANSWER_S + got_bytes / _LEAST_BYTES_PER_S:
-                raise TimedOut(f"it sends less than {_LEAST_BYTES_PER_S // 1_024} KiB a second")
+                raise TimedOut(f"the peer sends less than {_LEAST_BYTES_PER_S // 1024} KiB a second")
             self._tell_at_times("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
             return answer.chunk
 

@@ -66,7 +66,7 @@ class EncryptedKey(Keypair):
         self._salt, self._sealed = bytes.fromhex(fields["salt"]), bytes.fromhex(fields["sealed"])
         self._passes, self._memory_mib = (whole_number(fields[name], name) for name in ("passes", "memory_mib"))
         if (len(self._salt), len(self._sealed)) != (argon2id.SALTBYTES, _SEALED_BYTES):
-            raise ValueError("salt or sealed has the wrong length")
+            raise ValueError("field salt or field sealed of the encrypted key has the wrong length")
         if not (1 <= self._passes <= _MOST_PASSES and 1 <= self._memory_mib <= _MOST_MEMORY_MIB):
             raise ValueError(f"passes must be 1 to {_MOST_PASSES}, and memory_mib 1 to {_MOST_MEMORY_MIB}")
         self._path, self._passphrase = path, passphrase
@@ -92,7 +92,8 @@ class EncryptedKey(Keypair):
                 "the key cannot be decrypted",
                 where=str(self._path),
                 why="the passphrase is wrong, or the file is damaged",
-                hint=f"It is taken from {passphrases.FILE_VARIABLE}, else {passphrases.VARIABLE}, else the terminal",
+                hint=f"The passphrase is read from {passphrases.FILE_VARIABLE}, else {passphrases.VARIABLE}, else the "
+                "terminal",
                 code="wrong_passphrase",
             )
         return self._plain

@@ -51,7 +51,7 @@ class ExternalSigner(Keypair):
     ) -> None:
         is_list = isinstance(command, list | tuple) and all(isinstance(one, str) for one in command)
         if not (is_list and command):
-            raise InvalidInput("the command of a signer must be a list: the program and its arguments", code="usage")
+            raise InvalidInput("the command of a signer must be a list: the executable and its arguments", code="usage")
         if not 0 < timeout_s <= _MOST_TIMEOUT_S:
             raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
         self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
@@ -184,7 +184,7 @@ class ExternalSigner(Keypair):
 
     def _fault(self, code: str, what: str, why: str) -> SignerFailed:
         self.close()
-        hint = "Check the program and its device, then try: p2pledger keys check FILE"
+        hint = "Check the signer's executable and its device, then try: p2pledger keys check FILE"
         return SignerFailed(f"the signer {what}", where=self.location, why=why, hint=hint, code=code)
 
 

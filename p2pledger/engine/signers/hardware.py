@@ -113,7 +113,7 @@ class Pkcs11Key(ExternalSigner):
     def _log_in(self) -> bytes:
         pin = self.ask_pin()
         if pin in self.rejections:
-            raise self._refusal({"code": "wrong_pin"}, "it was not sent again, which could lock the token")
+            raise self._refusal({"code": "wrong_pin"}, "the PIN was not tried again, because that could lock the token")
         which = {"module": self.token.module, "token": self.token.label, "label": self.label}
         try:
             public_key = self._launch(

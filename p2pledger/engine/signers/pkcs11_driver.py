@@ -38,7 +38,7 @@ def find_token(module: str, label: str) -> Any:
             tokens.append(slot.get_token())
     found = [token for token in tokens if token.label == label]
     if len(found) > 1:
-        raise Refusal("ambiguous_token", f"{len(found)} tokens have it")
+        raise Refusal("ambiguous_token", f"{len(found)} tokens have this label")
     if not found:
         labels = ", ".join(sorted(repr(token.label) for token in tokens if token.label)[:8])
         raise Refusal("no_token", f"the module has {labels or 'no token'}")
@@ -51,9 +51,9 @@ def log_in(token: Any, request: dict[str, Any]) -> Any:
     It never uses the token's last PIN attempt, or with ``first_try_only`` any after a failure.
     """
     if token.flags & TokenFlag.USER_PIN_LOCKED:
-        raise Refusal("pin_locked", "it is locked")
+        raise Refusal("pin_locked", "the PIN is locked")
     if token.flags & TokenFlag.USER_PIN_FINAL_TRY:
-        raise Refusal("pin_locked", "one more wrong PIN would lock it")
+        raise Refusal("pin_locked", "one more wrong PIN would lock the token")
     if request["first_try_only"] and token.flags & TokenFlag.USER_PIN_COUNT_LOW:
         raise Refusal("pin_not_tried", "the token reports a failed login, and another one could not be recorded here")
     try:
@@ -91,7 +91,7 @@ def open_key(request: dict[str, Any]) -> tuple[Any, bytes]:
     token, label = find_token(request["module"], request["token"]), request["label"]
     needed = [Mechanism.EDDSA, Mechanism.EC_EDWARDS_KEY_PAIR_GEN] if request["generate"] else [Mechanism.EDDSA]
     if missing := [mechanism for mechanism in needed if mechanism not in token.slot.get_mechanisms()]:
-        raise Refusal("no_ed25519", f"it lacks CKM_{missing[0].name}")
+        raise Refusal("no_ed25519", f"the token lacks CKM_{missing[0].name}")
     session = log_in(token, request)
     if request["generate"]:
         generate(session, label)
@@ -111,9 +111,9 @@ def _objects(session: Any, kind: ObjectClass, label: str) -> list[Any]:
 def _only(session: Any, kind: ObjectClass, label: str) -> Any:
     found, name = _objects(session, kind, label), kind.name.lower().replace("_", " ")
     if len(found) > 1:
-        raise Refusal("ambiguous_key", f"{len(found)} {name}s have it")
+        raise Refusal("ambiguous_key", f"{len(found)} {name}s have this label")
     if not found:
-        raise Refusal("no_token_key", f"no {name} has it")
+        raise Refusal("no_token_key", f"no {name} has this label")
     return found[0]
 
 

@@ -168,7 +168,7 @@ class Connection:
         if not FORMAT_VERSION <= version <= (LOGGING_FORMAT if is_votes else PRUNED_FORMAT):
             known = f"{FORMAT_VERSION} to {LOGGING_FORMAT}" if is_votes else f"{FORMAT_VERSION} and {PRUNED_FORMAT}"
             raise UnknownFormat(
-                f"{self.kind.name} has format version {version}; this program supports {known}",
+                f"{self.kind.name} has format version {version}; this release supports {known}",
                 hint="Use the version of p2pledger that wrote it",
             )
 
@@ -276,9 +276,9 @@ class Connection:
         row = self.row("PRAGMA wal_checkpoint(TRUNCATE)")
         if row is None or row[0]:
             raise StorageFailed(
-                f"the log of {self.kind.name} cannot be emptied",
-                why="another program has the file open and reads it",
-                hint="Stop that program, or let it read a copy, and start again",
+                f"the write-ahead log of {self.kind.name} cannot be emptied",
+                why="another process is reading the file",
+                hint="Stop that process, or let it read a copy, and start again",
             )
 
     # Identity

@@ -215,7 +215,7 @@ class GroupWriter:
             block = decoded_block(row[:-1])  # Its checksum was computed here.
         else:
             row = chain.row(BLOCKS.select + "WHERE id = ?", (block_id,))
-            assert row is not None, f"block {block_id.hex()} is called final and is not stored"
+            assert row is not None, f"block {block_id.hex()} is marked final, but is not stored"
             block = block_of(row)
         parent = block.header.parent
         assert block.height == height, f"block {block_id.hex()} of height {block.height} is final at {height}"

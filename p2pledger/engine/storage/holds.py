@@ -33,7 +33,7 @@ class Hold:
     def waiting(self) -> P2PLedgerError:
         """Return the error ``pruning_waits`` that explains this hold."""
         return P2PLedgerError(
-            f"pruning waits for {self.holder}, which has reached height {self.height}",
+            f"pruning is held back by {self.holder}, which has only reached height {self.height}",
             hint=f"Let it run. If it is no longer needed, delete {self.path}",
             code="pruning_waits",
         )

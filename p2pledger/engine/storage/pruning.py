@@ -56,7 +56,12 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
         end, size_bytes, has_damage = min(below_height, height + _SLICE_BLOCKS), 0, False
         while (block := _final_block(chain, height)) is None or (height < end and size_bytes < _SLICE_BYTES):
             if height >= below_height:
-                raise damage(CHAIN_FILE, BLOCKS.name, f"block {height} is damaged", "it is to be the oldest one")
+                raise damage(
+                    CHAIN_FILE,
+                    BLOCKS.name,
+                    f"block {height} is damaged",
+                    "pruning needs it as the oldest block to keep",
+                )
             for digest in () if block is None else block.digests:
                 if not chain.has_meta(repeated_name(digest)):
                     size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]

@@ -200,7 +200,7 @@ class LogReader:
         magic, version, log_id, size_bytes = _unsealed(_FILE_HEADER, os.pread(file, 64, 0)) or (b"", 0, b"", 0)
         if magic == _MAGIC and version != _FORMAT:
             raise UnknownFormat(
-                f"{LOG_FILE} has format version {version}; this program supports {_FORMAT}",
+                f"{LOG_FILE} has format version {version}; this release supports {_FORMAT}",
                 hint="Use the version of p2pledger that wrote it",
             )
         self.log_id: bytes = log_id if (magic, size_bytes) == (_MAGIC, self.size_bytes) else b""

@@ -84,7 +84,7 @@ def _chunks(file: IO[bytes], path: Path, saw: Callable[[bytes], None] = lambda d
     count = 0
     while length := _LENGTH.unpack(prefix := _read(file, _LENGTH.size, path))[0]:
         if length > MAX_CHUNK_BYTES:
-            raise _damaged(path, f"chunk {count} claims {length} bytes")
+            raise _damaged(path, f"chunk {count} states an invalid length of {length} bytes")
         expected = _read(file, _CHECKSUM_BYTES, path)
         data = _read(file, length, path)
         if _checksum(data) != expected:
@@ -104,7 +104,7 @@ def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tu
     file.seek(_CHUNKS_AT + cursor)
     length, expected = _CHUNK.unpack(_read(file, _CHUNK.size, path))
     if length > most_bytes:
-        raise _damaged(path, f"the chunk at {cursor} claims {length} bytes")
+        raise _damaged(path, f"the chunk at {cursor} states an invalid length of {length} bytes")
     data = _read(file, length, path)
     if data and _checksum(data) != expected:
         raise _damaged(path, f"the checksum of the chunk at {cursor} does not match")
@@ -258,7 +258,7 @@ class Snapshots:
                 magic, version = _FORMAT.unpack(_checked(file, _FORMAT.size, path))
                 if magic != _MAGIC or version != _VERSION:
                     raise UnknownFormat(
-                        f"snapshot {path.name} has format version {version}; this program supports {_VERSION}",
+                        f"snapshot {path.name} has format version {version}; this release supports {_VERSION}",
                         hint="Use the version of p2pledger that wrote it",
                     )
                 network_id, height, block_id, state_root = _HEADER.unpack(_checked(file, _HEADER.size, path))

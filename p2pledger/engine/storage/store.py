@@ -653,7 +653,7 @@ class Store:
                 [digest] = OPEN_BATCHES.open(row)
                 found = chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
                 if found is None:
-                    what = f"batch {digest.hex()} is missing although it is listed as open"
+                    what = f"batch {digest.hex()} is missing although it is listed as pending"
                     raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
                 batches.append(_batch(found))
         # The newest promise of a producer sums up all before it, and binds also where others have gone on since.

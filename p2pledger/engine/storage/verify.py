@@ -162,10 +162,10 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
                 yield Finding(CHAIN_FILE, FINALS.name, name, "its block has another height or parent")
             for digest in block.digests:
                 if connection.row("SELECT 1 FROM batches WHERE digest = ?", (digest,)) is None:
-                    what = f"it is missing, and final block {block_id.hex()} at height {height} orders it"
+                    what = f"it is missing, and final block {block_id.hex()} at height {height} includes it"
                     yield Finding(CHAIN_FILE, "batches", f"batch {digest.hex()}", what)
                 if connection.row("SELECT 1 FROM open_batches WHERE digest = ?", (digest,)) is not None:
-                    what = f"it is listed as open, and final block {block_id.hex()} at height {height} orders it"
+                    what = f"it is listed as pending, but final block {block_id.hex()} at height {height} includes it"
                     yield Finding(CHAIN_FILE, "open_batches", f"batch {digest.hex()}", what)
     strays = (
         ("open_blocks", "block", "it is neither final nor listed as open",

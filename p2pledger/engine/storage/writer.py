@@ -88,7 +88,9 @@ class Writer:
         if self._is_closed:
             raise StorageFailed("the store is closed", where=str(self._directory))
         if self._failure is not None:
-            raise StorageFailed("the store has failed earlier", where=str(self._directory), why=str(self._failure))
+            raise StorageFailed(
+                "the store cannot be used after an earlier failure", where=str(self._directory), why=str(self._failure)
+            )
 
     @contextmanager
     def changing(self) -> Iterator[None]:

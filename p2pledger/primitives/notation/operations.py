@@ -146,8 +146,7 @@ def _values(
         if name not in {field.name for field in form}:
             raise InvalidInput(
                 f"there is no field {name!r}",
-                hint=meant(name, [field.name for field in form])
-                or f"The fields are {', '.join(f.name for f in form)}",
+                hint=meant(name, [field.name for field in form]) or f"The fields are {', '.join(f.name for f in form)}",
                 code="unknown_field",
             )
     values: dict[str, Any] = {}

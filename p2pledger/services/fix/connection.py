@@ -60,7 +60,7 @@ async def run_connection(
                         with trio.move_on_after(write_timeout_s) as writing:
                             await stream.send_all(data)
                         if writing.cancelled_caught:
-                            reason = "the counterparty does not read"
+                            reason = "the counterparty is not reading its messages"
                             break
                     elif session.state is State.CLOSING:
                         break

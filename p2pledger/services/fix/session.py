@@ -392,10 +392,10 @@ class Session:
         if Tag.NewPassword in logon:
             return self._fail("NewPassword is not supported")
         if logon.flag(Tag.TestMessageIndicator) and not (self.settings.is_test or self.is_initiator):
-            return self._fail("TestMessageIndicator is set, but messages of this session take effect")
+            return self._fail("TestMessageIndicator is set, but this is not a test session: its messages take effect")
         if self.state is State.ACTIVE:
             if self._clock.monotonic_s() < self._reset_s + _MIN_RESET_PAUSE_S:
-                return self._fail("The sequence numbers were reset a moment ago")
+                return self._fail("The sequence numbers cannot be reset again so soon")
             self._reset_s = self._clock.monotonic_s()
         if asks_reset and number != 1:
             return self._fail("MsgSeqNum must be 1 with ResetSeqNumFlag")

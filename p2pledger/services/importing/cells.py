@@ -173,7 +173,7 @@ class Spelling:
         if cell[0] == "date":
             raise ValueError(f"the spreadsheet has made it a date, {cell[1][:10]}. Format the column as text")
         if cell[0] == "flag":
-            raise ValueError(f"it is {cell[1]}, which is no text, number or date")
+            raise ValueError(f"it is {cell[1]}, which is not text, a number or a date")
         if cell[2] and self._values.get("unit", {}).get(_loosely(cell[2])) != "":
             raise UnknownValue("unit", cell[2], f"it is {cell[1]}, but its format adds {cell[2][:40]!r}")
         return cell[1]
@@ -211,7 +211,9 @@ class Spelling:
         readings, clock, zone = _moment(text)
         if is_typed and self._orders and not self._has_late_date_cell and not self._given.dates:
             if text[5:7] != text[8:10]:
-                why = "only the dates that fit both orders have become date cells, so day and month may be swapped"
+                why = (
+                    "the spreadsheet converted only the ambiguous dates to date cells, so day and month may be swapped"
+                )
                 raise ValueError(f"{why}. If {text[:10]} is right, give --dates")
         day = self._day(text, readings, note if note in _FIRST else self._order)
         zone = zone or note * (note not in _FIRST)
@@ -223,12 +225,12 @@ class Spelling:
                 raise ValueError(f"{text} in UTC may be on the market's next day. Name the market's zone with --zone")
             return day
         if offset is None:
-            raise ValueError(f"{zone} is not known as one time zone. Write an offset such as +08:00")
+            raise ValueError(f"{zone} does not identify a single time zone. Write an offset such as +08:00")
         try:
             moment = datetime.fromisoformat(day).replace(tzinfo=timezone(offset)) + clock
             return moment.astimezone(self._zone).date().isoformat()
         except OverflowError:
-            raise ValueError(f"{text} is beyond the calendar") from None
+            raise ValueError(f"{text} is outside the supported range of dates") from None
 
     def _day(self, text: str, readings: dict[str, str], order: str) -> str:
         if not order and self._has_dotted_days and re.match(r"\d\d?\.\d\d?\.\d\d(?!\d)", text):
@@ -236,7 +238,7 @@ class Spelling:
         if found := readings.get("") or readings.get(order):
             return found
         if not readings:
-            raise ValueError(f"{text[:_MAX_DATE_LENGTH]!r} is no date such as 2026-03-02")
+            raise ValueError(f"{text[:_MAX_DATE_LENGTH]!r} is not a date such as 2026-03-02")
         if order:
             raise ValueError(f"it is {text}, but this table has the {_FIRST[order]} first")
         days = list(dict.fromkeys(readings.values()))

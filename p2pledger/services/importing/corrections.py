@@ -62,7 +62,7 @@ class Corrections:
 
         def done(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
-                return staging.fail(job.row, "", f"the trade stands as it was: {refusal(outcome)}")
+                return staging.fail(job.row, "", f"the trade is unchanged: {refusal(outcome)}")
             if not sender.is_dry_run:
                 trade = Trade(*job.row.data)
                 staging.set_status(job.row, *((CANCELLED, []) if trade.is_cancellation else (PENDING, None)))
@@ -71,7 +71,10 @@ class Corrections:
         def held(job: Job, outcome: Outcome) -> None:
             if not outcome.ok:
                 staging.fail(
-                    job.row, "", f"the trade may settle before it is cancelled. Of its hold, {refusal(outcome)}"
+                    job.row,
+                    "",
+                    "the trade may settle before it is cancelled, because it could not be put on hold: "
+                    f"{refusal(outcome)}",
                 )
 
         await sender.enter(([self._job(*each) for each in page] for page in self._pages(State.NEW)), done)
@@ -101,7 +104,7 @@ class Corrections:
                 for salt in (*salts, trade.salt) if trade.action else ():
                     await sender.decline(row, salt, partial(_is_outdated, trade, salt))
             except Refused:
-                self._staging.fail(row, "", "its draft was answered just now. Run the import again")
+                self._staging.fail(row, "", "its draft was signed or declined during this import. Run the import again")
                 unstopped.update(_likeness(trade))
 
     def _job(self, row: Row, plan: Plan) -> Job:

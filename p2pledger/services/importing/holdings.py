@@ -45,7 +45,11 @@ class Holdings:
         first, second = self._markers(row)
         if not market.absent.intersection((account, asset)) and await self._exists(first):
             if not await self._exists(second):
-                raise BadCell("quantity", "this holding was imported with another quantity. An import changes no entry")
+                raise BadCell(
+                    "quantity",
+                    "this holding was already imported with a different quantity. An import never changes existing "
+                    "entries",
+                )
             return self._staging.rewrite(row, row.data, State.PRESENT)
         for other in () if account in market.absent else market.namesakes(code):
             if other != asset and await self._exists(self._markers(row._replace(data=(account, other, amount)))[0]):
@@ -66,7 +70,7 @@ class Holdings:
                 self._staging.mark(row, State.PRESENT)
             else:
                 holds = f"{self._market.name(account)} already has {asset_text(asset)} from outside the files"
-                self._staging.fail(row, "quantity", f"{holds}, so this is no opening holding")
+                self._staging.fail(row, "quantity", f"{holds}, so this cannot be an opening holding")
 
     async def enter(self, sender: Sender) -> None:
         await sender.enter(

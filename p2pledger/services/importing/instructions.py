@@ -205,7 +205,7 @@ class Search:
         if await self._decide(row, trade, list(found.values())) or not is_retired:
             return None
         if trade.action:
-            return self._staging.fail(row, "reference", f"the trade has retired. {_NEEDS_INDEX}")
+            return self._staging.fail(row, "reference", f"the trade was retired from the state. {_NEEDS_INDEX}")
         if row.day > self._retired_day + bool(trade.calendar):  # It cannot have settled by then.
             cause = "a retired trade had this reference: an earlier one, or this one if it was cancelled"
             return self._staging.fail(row, "reference", f"{cause}. Use a new reference, or remove the row")
@@ -247,7 +247,9 @@ class Search:
             return False
         booking = next((each for each in live if not each.is_same), (live or undone)[-1])
         if not live and not is_repeated and trade.action and trade.trade_day <= self.blind_day:
-            self._staging.fail(row, "reference", f"a later version of the trade may have retired. {_NEEDS_INDEX}")
+            self._staging.fail(
+                row, "reference", f"a later version of the trade may have been retired from the state. {_NEEDS_INDEX}"
+            )
         elif not live and (is_repeated or trade.is_cancellation):
             self._present(row, CANCELLED, [])
         elif booking.is_same and not trade.is_cancellation:

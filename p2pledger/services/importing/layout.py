@@ -92,7 +92,7 @@ class Layout:
                 yield name[:60], f"{self.table} have no such column; {how}. {known}"
             elif (first := self.places.get(heading.meaning, at)) != at:
                 cause = f"{self.names[first][:60]} gives the {heading.meaning} too. Leave one out with --ignore"
-                yield name[:60], "it is there twice" if key_of(self.names[first]) == key_of(name) else cause
+                yield name[:60], "the column appears twice" if key_of(self.names[first]) == key_of(name) else cause
             elif heading.meaning == "quantity" and LOTS.search(name) and "quantity" not in self._format.scale:
                 yield name[:60], "it counts lots. Give their size in a mapping, under [scale]"
         hints = {

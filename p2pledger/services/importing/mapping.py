@@ -57,14 +57,14 @@ class Format:
 
     def __post_init__(self) -> None:
         if self.decimal not in ("", ".", ","):
-            raise InvalidInput(f"{self.decimal!r} is no decimal separator", hint="Give '.' or ','", code="usage")
+            raise InvalidInput(f"{self.decimal!r} is not a decimal separator", hint="Give '.' or ','", code="usage")
         if self.dates not in ("", "dmy", "mdy", "ymd"):
-            raise InvalidInput(f"{self.dates!r} is no order of dates", hint="Give dmy, mdy or ymd", code="usage")
+            raise InvalidInput(f"{self.dates!r} is not a date order", hint="Give dmy, mdy or ymd", code="usage")
         try:
             "a".encode(codecs.lookup(self.encoding or "utf-8").name)
         except (LookupError, ValueError):
             hint = "For example gb18030, cp1252 or shift_jis"
-            raise InvalidInput(f"{self.encoding!r} is no encoding", hint=hint, code="usage") from None
+            raise InvalidInput(f"{self.encoding!r} is not a known encoding", hint=hint, code="usage") from None
         if self.zone:
             zone_named(self.zone)
         _require("hidden", filter(None, [self.hidden]), ["read", "skip"])
@@ -92,7 +92,7 @@ class Format:
         try:
             _require("a mapping", given, [each.name for each in fields(cls)])
             for key, value in given.items():
-                kinds, form = _TYPES.get(key, ((str,), "a text in quotes"))
+                kinds, form = _TYPES.get(key, ((str,), "a string in quotes"))
                 if not _is_of(value, *kinds):
                     raise InvalidInput(f"{key} must be {form}", code="usage")
             return cls(**given)
@@ -102,7 +102,7 @@ class Format:
 
 
 _TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
-    "ignore": ((list, str), "a list of texts"),
+    "ignore": ((list, str), "a list of strings"),
     "signed": ((bool,), "true or false"),
     "price_per": ((int,), "a whole number"),
     "columns": ((dict, str), "a table of texts"),

@@ -242,5 +242,5 @@ def units(column: str, number: str, asset: AssetLine) -> int:
     if len(fraction) > asset.decimals:
         raise BadCell(column, f"{number} has more decimals than the {asset.decimals} of {asset_text(asset.asset)}")
     if (count := int(whole + fraction.ljust(asset.decimals, "0"))) > U64_MAX:
-        raise BadCell(column, f"{number} is more than the ledger can count in 64 bits")
+        raise BadCell(column, f"{number} is too large for the ledger's 64-bit amounts")
     return count

@@ -155,7 +155,9 @@ async def onboard(
     """
     remote, register = Remote(directory), register or {}
     if bad := [lei for lei in register if not lei_is_valid(lei)]:
-        raise InvalidInput(f"{bad[0]} is no LEI", hint="Check its 20 characters for a typing error", code="bad_lei")
+        raise InvalidInput(
+            f"{bad[0]} is not a valid LEI", hint="Check its 20 characters for a typing error", code="bad_lei"
+        )
     _, known = await _parties(remote, by, node)
     async with remote.connect(by, node) as client:
         for lei, key in register.items():

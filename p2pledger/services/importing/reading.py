@@ -82,7 +82,7 @@ def _paths(files: Files) -> list[Path]:
         elif path.is_file():
             found.append(path)
         else:
-            what = "this is no regular file" if path.exists() else "there is no such file"
+            what = "this is not a regular file" if path.exists() else "there is no such file"
             raise InvalidInput(what, where=str(path), code="usage")
     if not found:
         hint = "Name a workbook, CSV files or their folder. --sample market.xlsx writes an example"
@@ -262,5 +262,5 @@ def _lines(path: Path, encoding: str, mark_bytes: int) -> Iterator[str]:
                     raise BadRow(number, f"a row has more than {MAX_ROW_LENGTH:,} characters")
                 if found := _UNDECODED.search(line):
                     hint = "Name the file's encoding, such as --encoding gb18030 or cp1252, or save it as 'CSV UTF-8'"
-                    raise BadRow(number, f"byte {ord(found[0]) & 0xFF:02X} is no {encoding.upper()} text. {hint}")
+                    raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {encoding.upper()} text. {hint}")
                 yield plain_spaces(line.lstrip("\ufeff"))

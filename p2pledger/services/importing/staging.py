@@ -89,7 +89,9 @@ class Staging:
         self._sql.close()
         if isinstance(error, sqlite3.OperationalError):
             hint = "Make room in the folder for temporary files (TMPDIR), and run the import again"
-            raise P2PLedgerError("the import's temporary file failed", why=str(error), hint=hint, code="file_system")
+            raise P2PLedgerError(
+                "the import's temporary file cannot be used", why=str(error), hint=hint, code="file_system"
+            )
 
     def add_source(self, file: str, sheet: str = "") -> int:
         self._sources.append((file, sheet))

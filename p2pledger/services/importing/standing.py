@@ -32,7 +32,9 @@ _MAX_DECIMALS: Final = 18
 
 def _require_same(column: str, given: object, present: object) -> None:
     if given != present:
-        raise BadCell(column, f"it is {given}, but the ledger has {present or 'none'}. An import changes no entry")
+        raise BadCell(
+            column, f"it is {given}, but the ledger has {present or 'none'}. An import never changes existing entries"
+        )
 
 
 class Standing:
@@ -61,9 +63,11 @@ class Standing:
         self._staging.claim("parties", market.skeleton(name).encode(), row, "name")
         roles = _roles(role_names)
         if not country_is_valid(country):
-            raise BadCell("country", f"{country!r} is no code of two letters (ISO 3166), such as CN")
+            raise BadCell("country", f"{country!r} is not a two-letter country code (ISO 3166), such as CN")
         if lei and not lei_is_valid(lei):
-            raise BadCell("lei", f"{lei} is no LEI: it has 20 characters, and ends in two check digits (ISO 17442)")
+            raise BadCell(
+                "lei", f"{lei} is not a valid LEI: an LEI has 20 characters, and ends in two check digits (ISO 17442)"
+            )
         if public_key and not re.fullmatch("[0-9A-F]{64}", public_key):
             raise BadCell("public_key", "it must have 64 hexadecimal digits")
         if account := market.find_party(name):
@@ -77,9 +81,9 @@ class Standing:
             market.listed.add(account)
             return self._staging.mark(row, State.PRESENT)
         if other := self._skeletons.get(market.skeleton(name)):
-            raise BadCell("name", f"it looks like {other}, which is on the ledger")
+            raise BadCell("name", f"it could be confused with {other}, which is already on the ledger")
         if not lei and roles != [Role.INVESTOR]:
-            raise BadCell("lei", "it is empty, and only an investor needs none")
+            raise BadCell("lei", "it is empty, but every party except an investor needs an LEI")
         if lei and self._leis.setdefault(lei, name) != name:
             raise BadCell("lei", f"it is the LEI of {self._leis[lei]}")
         sponsor = await self._sponsor(sponsor_name, roles)
@@ -105,7 +109,7 @@ class Standing:
         else:
             able = (one for one in market.own if {"depository", "operator"} & {*market.parties[one].roles})
             if not (sponsor := next(able, b"")):
-                raise BadCell("sponsor", "name a depository or an operator, since the keys of none are here")
+                raise BadCell("sponsor", "name a depository or an operator as the sponsor: none has its keys here")
         its_roles = market.parties[sponsor].roles if sponsor in market.parties else ()
         if Role.OPERATOR not in its_roles:
             if Role.DEPOSITORY not in its_roles:

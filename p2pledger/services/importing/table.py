@@ -336,7 +336,7 @@ class TableReader:
     def _standing(self, values: dict[str, Any], _: Sequence[Cell]) -> list[str]:
         if self._table == "instruments":
             if values["instrument"] in MINOR_UNITS:
-                raise BadCell("instrument", f"it is a minor unit. Write {MINOR_UNITS[values['instrument']]}")
+                raise BadCell("instrument", f"it is a minor currency unit. Write {MINOR_UNITS[values['instrument']]}")
             values["decimals"] = values["decimals"][0]
         return [values[each.name] for each in TABLES[self._table]]
 
@@ -420,11 +420,13 @@ class TableReader:
         price_power = _currency("price", currency, quote)[1] if quoted else minor  # It refuses another currency.
         if price and price_power != minor:
             if not _is_near(number, power - price_power, quantity, price):
-                raise BadCell(name, f"it is not near quantity times price. Is it in {quoted}, like the price?")
+                raise BadCell(name, f"it is far from quantity times price. Is it in {quoted}, like the price?")
         elif price and minor and not (self._units[name].currencies or unit.currencies):
             if not _is_near(number, 0, quantity, price):  # Many files give the price in pence, the amount in pounds.
                 how = f'If amounts are in {currency}, translate "{code}" under [values.currency] in a mapping'
-                raise BadCell(name, f"it is not near quantity times price, so only one of them is in {code}. {how}")
+                raise BadCell(
+                    name, f"it is far from quantity times price, so only one of amount and price is in {code}. {how}"
+                )
         return number, currency, power
 
     def _check_sides(self, values: dict[str, Any]) -> None:

@@ -67,7 +67,7 @@ class Trades:
             raise BadCell("currency", f"{translated} may mean {currency}, or the asset {translated}. Add its register")
         sides = await market.account("seller", seller), await market.account("buyer", buyer)
         if sides[0] == sides[1]:
-            raise BadCell("buyer", "it is also the seller")
+            raise BadCell("buyer", "the buyer is also the seller")
         asset, money = market.asset("instrument", code), market.asset("currency", currency)
         if money.kind != AssetKind.MONEY or money is asset:
             raise BadCell("currency", f"{currency} is {'also the instrument' if money is asset else 'no money'}")
@@ -81,7 +81,7 @@ class Trades:
         days = trade_day, day_of_text(settles)
         trade = Trade(salt, reference, *days, *sides, *legs, calendar, action, needs_original, written)
         if not trade.quantity:
-            raise BadCell("quantity", "it is 0")
+            raise BadCell("quantity", "it must not be 0")
         if trade.settle_day < trade.trade_day:
             raise BadCell("settlement_date", f"{settles} is before the trade date, {traded}")
         self.positions.update(position for position, _ in trade.changes())
@@ -166,16 +166,18 @@ class Trades:
         day, today = calendar.moved_on(trade.settle_day)[0], calendar.day_of(market.now_ms)
         if trade.trade_day < market.horizon_day:
             first = day_text(market.horizon_day)
-            raise BadCell("trade_date", f"the ledger cannot tell whether it had a trade from before {first}")
+            raise BadCell("trade_date", f"the ledger cannot check for duplicates of trades from before {first}")
         if is_new and trade.settle_day <= self.search.blind_day:
             raise BadCell(
-                "settlement_date", "trades of that day have retired; it takes an index to rule out a duplicate"
+                "settlement_date",
+                "trades of that day were retired from the state; ruling out a duplicate needs a node with a history "
+                "index",
             )
         if trade.trade_day > today + 1:  # Somewhere it is tomorrow already.
             raise BadCell("trade_date", f"{day_text(trade.trade_day)} is in the future")
         if day < today and calendar.is_business_day(day):
             if not Gate.PAST_SETTLEMENT_DATES.applies(market.rules_version):
-                raise BadCell("settlement_date", f"{day_text(day)} has passed, which needs rules version 5")
+                raise BadCell("settlement_date", f"{day_text(day)} is in the past, which needs rules version 5")
             if market.now_ms > expiry_ms(calendar, day):
                 cause = f"{day_text(day)} was more than {EXPIRY_BUSINESS_DAYS} business days ago"
                 raise BadCell("settlement_date", f"{cause}. Include older trades in the opening holdings")

@@ -340,4 +340,4 @@ def _cell(value: object, label: str) -> Cell:
             if number is None or (abs(value) >= 10 ** (_DIGITS - 3) and number != Decimal(str(value))):
                 return "fault", f"a spreadsheet keeps only {_DIGITS} digits of a number. Format the column as text"
             return "number", f"{number:f}" if number else "0", label
-    return "fault", f"it is {str(value)[:40]}, which is no text, number or date"
+    return "fault", f"it is {str(value)[:40]}, which is not text, a number or a date"

@@ -55,7 +55,7 @@ class Answers:
         """The sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
         if (envelope := cancellation_in(self.inbox.body(message.number))) is None:
             hint = "'p2pledger message queue --all' lists the messages"
-            raise InvalidInput(f"message {message.number} is no cancellation request", hint=hint, code="usage")
+            raise InvalidInput(f"message {message.number} is not a cancellation request", hint=hint, code="usage")
         found = (await self.client.instruction(message.instruction)).statement if message.instruction else None
         return cancellation_advice(message, envelope, found, self.settings)
 
@@ -79,7 +79,7 @@ class Answers:
         """
         found = await self._find(text, account)
         if isinstance(found, Message):
-            raise InvalidInput(f"{text} has not entered", why=found.reason, code="not_settled")
+            raise InvalidInput(f"{text} has not been entered on the ledger", why=found.reason, code="not_settled")
         reasons, recipient = await self.own_side(found, text, account)
         told, parts = reasons.told, await parts_of(self.client, reasons.told)
         if not 0 <= part <= len(parts):
@@ -105,14 +105,14 @@ class Answers:
         entered = {each.instruction for each in named} - {b""}
         if len(entered) > 1 or len({each.account for each in named if each.status != "dismissed"} - {b""}) > 1:
             what = f"several accounts have sent a message with TxId {text}"
-            raise InvalidInput(what, hint="Say whose you mean with --for", code="unknown_instruction")
+            raise InvalidInput(what, hint="Choose the account with --for", code="unknown_instruction")
         if named:
             return entered.pop() if entered else named[-1]
         try:
             return await instruction_named(self.client, self.names, text, rather=lambda line: line.by == account)
         except InvalidInput as error:
             if "--by" in error.hint:
-                error.hint = "Say whose you mean with --for, or give the first digits of its identifier"
+                error.hint = "Choose the account with --for, or give the first digits of its identifier"
             else:
                 known = [each.tx_id for each in self.inbox.messages(with_closed=True) if self.may_see(each)]
                 error.hint = meant(text, [each for each in known if each not in ("", text)]) or error.hint
@@ -126,7 +126,9 @@ class Answers:
         line = found.told.line
         account = account or line.by
         if account not in (line.by, line.counterparty, *(a for leg in found.told.legs for a in (leg.giver, leg.taker))):
-            raise InvalidInput(f"{self.names.name_of(account) or account.hex()} has no part in {text}", code="usage")
+            raise InvalidInput(
+                f"{self.names.name_of(account) or account.hex()} is not a participant in {text}", code="usage"
+            )
         origin = self.inbox.origin_of(line.id) if account == line.by else None
         if origin is None or not self.may_see(origin):
             tx_id = text if line.id == instruction_id(account, text) else ""

@@ -51,7 +51,7 @@ class _Splitter:
         parser.StartElementHandler, parser.EndElementHandler = self._start, self._end
         for at in range(0, len(self._data), _CHUNK_BYTES):
             if at - self._last_event > MOST_BYTES:
-                raise ValueError("a tag or text is longer than a message")
+                raise ValueError("an XML tag or text is longer than the limit for a whole message")
             parser.Parse(self._data[at : at + _CHUNK_BYTES])
         parser.Parse(b"", True)
         return self._messages
@@ -68,16 +68,16 @@ class _Splitter:
         else:
             self._open.append((local, {key: uri for key, uri in attributes.items() if key.split(":")[0] == "xmlns"}))
             if sum(len(declared) for _, declared in self._open) > _MAX_NAMESPACES:
-                raise ValueError("too many namespaces")
+                raise ValueError("the file has too many XML namespaces")
         if len(self._names) > _MAX_NAMES:
-            raise ValueError("too many names")
+            raise ValueError("the file has too many distinct XML names")
 
     def _end(self, name: str) -> None:
         at = self._last_event = self._parser.CurrentByteIndex
         if not self._inner_depth:
             # A header that reached the wrong message could turn a copy into an instruction.
             if self._header and len(self._open) <= self._header_depth and self._open[-1][0] != "Pyld":
-                raise ValueError("a header has no message")
+                raise ValueError("a business application header is not followed by a message")
             self._open.pop()
             self._header_depth = min(self._header_depth, len(self._open))
             return
@@ -91,7 +91,7 @@ class _Splitter:
             self._add(self._header + element)
             self._header = b""
         elif self._header:
-            raise ValueError("a header has no message")
+            raise ValueError("a business application header is not followed by a message")
         else:
             self._header, self._header_depth = self._enveloped(element), len(self._open)
 
@@ -99,7 +99,7 @@ class _Splitter:
         self._messages.append(self._enveloped(message))
         self._total_bytes += len(self._messages[-1])
         if len(self._messages) > MAX_MESSAGES or self._total_bytes > 2 * MAX_FILE_BYTES:
-            raise ValueError("too many messages, or too many copies of namespaces")
+            raise ValueError("the file has too many messages, or repeats its namespaces too often")
 
     def _enveloped(self, inner: bytes) -> bytes:
         """Wrap elements in one that declares the namespaces which they inherit."""

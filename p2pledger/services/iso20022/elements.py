@@ -142,7 +142,7 @@ _QUANTITY_AND_ACCOUNT: Final = sequence(
     _ACCOUNT,
     _CASH_ACCOUNT,
     honoured("SfkpgPlc?", sequence(honoured("SfkpgPlcFrmt?", _PLACE), descriptive("LEI?"))),
-    refused("QtyBrkdwn*", "the ledger keeps no lots"),
+    refused("QtyBrkdwn*", "the ledger does not track lots"),
 )
 
 FINANCING_TYPES: Final = "BSBK COLI COLO REPU RVPO SBBK SBRE SECB SECL SLRE TRPO TRVO"
@@ -152,7 +152,7 @@ _DELIVERY_TYPES: Final = (
     "RODE SUBS SWIF SWIT SYND TBAC TRAD TURN"
 )
 _TRANSACTION_TYPE: Final = only(
-    "Cd", codes(f"{_DELIVERY_TYPES} AUTO MKDW MKUP PAIR REDI"), _DELIVERY_TYPES, "it is no plain delivery", "SETR"
+    "Cd", codes(f"{_DELIVERY_TYPES} AUTO MKDW MKUP PAIR REDI"), _DELIVERY_TYPES, "it is not a plain delivery", "SETR"
 )
 _HOLD_REASON: Final = sequence(
     _coded("Cd", "PTYH", "CSDH CDEL CVAL", "only the instructing party holds and releases"), descriptive("AddtlInf?")

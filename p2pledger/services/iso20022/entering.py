@@ -253,7 +253,7 @@ class Gateway:
                 raise
             if origin is not None and first == request:
                 return True
-            raise _used(request, instruct, "has retired") from None
+            raise _used(request, instruct, "was retired from the state") from None
         if found is None:
             if first != request:
                 raise _used(request, instruct, "has other terms")
@@ -292,7 +292,7 @@ class Gateway:
         if request.times:
             _require_local_dates(request, Books(self.calendars).row(CalendarRow, calendar_key(calendar)))
         if request.gross_only and await self._is_netted(calendar):
-            what = f"the ledger cannot follow SttlmParams/{request.gross_only}"
+            what = f"the ledger cannot honour SttlmParams/{request.gross_only}"
             raise Rejected(what, why=f"market {calendar} nets its instructions", code="RTGS")
         terms = request.common_id, request.trade_day, request.settle_day, calendar
         return Instruct(own, _salt(request.tx_id), Origin.PARTY, other, *terms, 0, len(legs), legs)
@@ -336,7 +336,9 @@ class Gateway:
                 found = await find_instruction(self.client, await instruction_named(self.client, self.names, ledger_id))
         except (InvalidInput, RequestFailed) as error:
             if error.code == "retired":
-                raise Rejected(f"instruction {request.tx_id} has ended and retired", code="LATE") from None
+                raise Rejected(
+                    f"instruction {request.tx_id} has ended, and was retired from the state", code="LATE"
+                ) from None
             if error.code not in ("unknown_instruction", "not_entitled"):
                 raise
             found = None
@@ -351,7 +353,7 @@ class Gateway:
             "TxDtls/SttlmQty": await self._has_quantity(found, request),
         }.items():
             if not agrees:
-                raise Rejected(f"{element} is not that of instruction {request.tx_id}", code="REFE")
+                raise Rejected(f"{element} does not match instruction {request.tx_id}", code="REFE")
         return found
 
     async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:

@@ -60,13 +60,16 @@ class Identifiers:
         registers = {translated(self.settings.registers, each) or each for each in places}
         if len(registers) > 1:
             what = f"it names two depositories: {' and '.join(sorted(registers))}"
-            hint = f"If they are one, say so in [registers] of {SETTINGS_FILE}; else use 'asset link cross' first"
+            hint = (
+                f"If they are the same depository, say so in [registers] of {SETTINGS_FILE}; otherwise use 'asset link "
+                "cross' first"
+            )
             raise Rejected(what, hint=hint, code="DEPT")
         security = self._asset(isin, places[0] if places else "", "DSEC", "DEPT")
         face = self.settings.face_values.get(isin) if request.is_face_amount else Decimal(1)
         if face is None:
             hint = f"Give the quantity as Unit, or add {isin} to [face_values] in {SETTINGS_FILE}"
-            raise Rejected("the ledger counts units, and the face value of one is unknown", hint=hint, code="DQUA")
+            raise Rejected("the ledger counts units, and the face value of one unit is unknown", hint=hint, code="DQUA")
         deliverer, receiver = (own, other) if request.delivers else (other, own)
         delivery = Leg(deliverer, receiver, security, self._units(request.quantity, face, security, "DQUA"))
         if request.amount is None:
@@ -87,7 +90,7 @@ class Identifiers:
     def _isin(self, request: Request) -> str:
         if len(found := self.isins(request)) != 1:
             others = f"OthrId {', '.join(request.other_security_ids[:5])}"
-            what = f"{f'ISIN {request.isin} with ' if request.isin else ''}{others} means {len(found)} securities"
+            what = f"{f'ISIN {request.isin} with ' if request.isin else ''}{others} matches {len(found)} securities"
             raise Rejected(what, hint=f"Give the ISIN alone, or see [securities] in {SETTINGS_FILE}", code="DSEC")
         return found.pop()
 
@@ -115,5 +118,5 @@ class Identifiers:
         units = Fraction(amount) / Fraction(per_unit) * 10**decimals
         if units.denominator != 1 or not 0 < units <= U64_MAX:
             why = f"it must be a positive multiple of {per_unit.scaleb(-decimals):f}, within 64 bits"
-            raise Rejected(f"{amount:f} is no amount of {asset_text(asset)}", why=why, code=code)
+            raise Rejected(f"{amount:f} is not a valid amount of {asset_text(asset)}", why=why, code=code)
         return int(units)

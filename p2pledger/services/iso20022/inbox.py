@@ -108,7 +108,9 @@ class Inbox:
                     sync_directory(directory)
                 elif found != _FORMAT:
                     hint = "Use the version of p2pledger that wrote it"
-                    raise StorageFailed(f"the inbox has format {found}", where=str(self.path), hint=hint)
+                    raise StorageFailed(
+                        f"the inbox has the unsupported format {found}", where=str(self.path), hint=hint
+                    )
             except BaseException:
                 self.close()
                 raise
@@ -122,7 +124,7 @@ class Inbox:
             yield
         except (sqlite3.Error, OSError) as error:
             what = "the inbox of messages cannot be read or written"
-            hint = "Check the disk and its free space, then repeat the command: nothing enters twice"
+            hint = "Check the disk and its free space, then repeat the command: no message is entered twice"
             raise StorageFailed(what, where=str(self.path), why=str(error), hint=hint) from error
 
     def _run(self, sql: str, *values: object) -> list[Any]:
@@ -147,7 +149,7 @@ class Inbox:
         for message in self._select("digest = ? AND sender = ?", digest, sender):
             return message
         why, hint = f"{MOST_OPEN:,} messages are open", "Retry or dismiss some: p2pledger message queue"
-        raise InvalidInput(f"{source} was not taken", why=why, hint=hint, code="queue_full")
+        raise InvalidInput(f"{source} was not accepted", why=why, hint=hint, code="queue_full")
 
     def get(self, number: int) -> Message:
         """Return a message by its number. Raises InvalidInput ``unknown_message``."""

@@ -137,7 +137,7 @@ class Envelope:
         except InvalidInput as error:
             raise Rejected(str(error), code="OTHR") from None
         if message_of(document) not in READ:
-            what = "it is no Document of sese.023.001.07 to .13 or sese.020.001.05 to .09"
+            what = "it is not a Document of sese.023.001.07 to .13 or sese.020.001.05 to .09"
             raise Rejected(what, why=f"it is {document.tag[:100]}", code="OTHR")
         return cls(document, tuple(each for each in outermost(root) if each is not document))
 
@@ -267,7 +267,7 @@ def _accepted(document: Element) -> Element:
     if found := list(islice(refusals(document[0], part.content), _MAX_FAULTS)):
         why = "; ".join(dict.fromkeys(each.why for each in found))
         raise Rejected(
-            f"the ledger cannot follow {', '.join(each.element for each in found)}", why=why, code=found[0].code
+            f"the ledger cannot honour {', '.join(each.element for each in found)}", why=why, code=found[0].code
         )
     return document[0]
 
@@ -276,7 +276,7 @@ def _require_valid(message: str, faults: Iterable[str]) -> None:
     if found := list(islice(faults, _MAX_FAULTS + 1)):
         told = [fault.removeprefix("Document/SctiesSttlmTxInstr/") for fault in found[:_MAX_FAULTS]]
         why = "; ".join(told) + ("; and more" if found[_MAX_FAULTS:] else "")
-        raise Rejected(f"it is not valid by {message}", why=why, code="OTHR")
+        raise Rejected(f"it does not conform to the schema of {message}", why=why, code="OTHR")
 
 
 def _request(root: Element) -> Request:
@@ -285,7 +285,7 @@ def _request(root: Element) -> Request:
     amounts, is_free = _all(root, "SttlmAmt/Amt"), _text(root, "SttlmTpAndAddtlParams/Pmt") == "FREE"
     amount = Decimal(_text(root, "SttlmAmt/Amt") or 0) or None
     if (amount is not None) if is_free else not amounts:
-        raise Rejected("SttlmAmt must be there if Pmt is APMT, and only then may it exceed 0", code="DMON")
+        raise Rejected("SttlmAmt is required if Pmt is APMT, and must be absent or 0 otherwise", code="DMON")
     pays = amount is not None and _text(root, "SttlmAmt/CdtDbtInd") == "DBIT"
     settle_day = _day(root, "TradDtls/SttlmDt/Dt/", "DDAT")
     if _all(root, "SttlmAmt/ValDt") and _day(root, "SttlmAmt/ValDt/", "DDAT") != settle_day:

@@ -176,9 +176,14 @@ class _Trade:
         deliveries = [leg for leg in told.legs if is_security(leg.asset)]
         payments = [leg for leg in told.legs if leg not in deliveries]
         if len(deliveries) != 1 or len(payments) > 1:
-            why = f"it confirms one delivery with at most one payment; here are {len(deliveries)} and {len(payments)}"
+            why = (
+                f"it can confirm one delivery with at most one payment, but there are {len(deliveries)} deliveries and "
+                f"{len(payments)} payments"
+            )
             hint = "'p2pledger instruction show' lists all legs"
-            raise InvalidInput(f"{CONFIRMATION} cannot express this", why=why, hint=hint, code="not_expressible")
+            raise InvalidInput(
+                f"{CONFIRMATION} cannot express this instruction", why=why, hint=hint, code="not_expressible"
+            )
         [leg], request = deliveries, to.request
         if to.account not in (leg.giver, leg.taker):
             hint = f"Name the side: --for {_name(leg.giver, to)} or --for {_name(leg.taker, to)}"
@@ -210,7 +215,7 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
     ``not_expressible`` unless the instruction is one delivery with at most one payment.
     """
     if settled.line.settlement != "settled":
-        hint = "'p2pledger message out status' says where it stands"
+        hint = "'p2pledger message out status' shows its status"
         raise InvalidInput("the instruction has not settled", hint=hint, code="not_settled")
     trade = _Trade.of(settled, to)
     leg = trade.delivery

@@ -53,7 +53,7 @@ def parse(data: bytes, message: str) -> Element:
     document = document_in(parse_file(data))
     if message_of(document) != message:
         why = f"it is {document.tag[:100]}"
-        raise InvalidInput(f"it is no Document of {_URN}{message}", why=why, code="bad_message")
+        raise InvalidInput(f"it is not a Document of {_URN}{message}", why=why, code="bad_message")
     return document
 
 
@@ -163,7 +163,7 @@ def _schema(path: Path) -> XMLSchema:
     try:
         return etree.XMLSchema(etree.parse(str(path), etree.XMLParser(resolve_entities=False, no_network=True)))
     except (etree.LxmlError, OSError) as error:
-        raise BadConfiguration("it is no XML schema", where=str(path), why=str(error)[:200]) from None
+        raise BadConfiguration("it is not an XML schema", where=str(path), why=str(error)[:200]) from None
 
 
 def write(message: str, content: Mapping[str, Any]) -> bytes:

@@ -157,7 +157,7 @@ class Distributor:
             unread = self._count_unread(asset, record_ms, b"")
         payer = await self._safe_account(asset, line.money)
         if not units or (hidden and payer == keeper.account):
-            raise _by_hand("the notes are unknown")
+            raise _by_hand("the keeper does not know the notes that earned it")
         if line.left != line.received:
             raise _by_hand("a part has been paid by hand")
         gap = "SELECT 1 FROM gaps WHERE asset = ? AND to_ms >= ?"
@@ -179,7 +179,9 @@ class Distributor:
     async def _require_unclaimed(self, money: bytes) -> None:
         account = self._keeper.account
         if await self._keeper.read(lambda books, _: is_concerned(books, account_flags(books, account), money, account)):
-            what = f"the keeper's own debts or a regulatory order could take the {asset_text(money)}"
+            what = (
+                f"the keeper's own debts or a regulatory order could take the {asset_text(money)} before it is paid out"
+            )
             raise InvalidInput(what, hint="Pay each holder with: p2pledger confidential raw pay-income")
 
     async def _redeem(self, asset: bytes) -> None:
@@ -223,7 +225,7 @@ class Distributor:
             hidden = self._keeper.register.hidden_units(asset)
             later = "SELECT 1 FROM notes WHERE asset = ? AND spent_ms IS NULL AND amount IS NULL AND made_ms >= ?"
             if self._db.execute(later, [asset, record_ms]).fetchone():
-                raise _by_hand("a note from after the record date is sealed to a key that is not here")
+                raise _by_hand("a note from after the record date is encrypted to a key that is not here")
         else:
             query += "redeemed_in = ?2"
         units = Counter[_Claimant]()
@@ -233,7 +235,7 @@ class Distributor:
             elif amount is not None:
                 hidden += int.from_bytes(amount, "big")
             elif spent_ms is not None:
-                raise _by_hand("a spent note is sealed to a key that is not here")
+                raise _by_hand("a spent note is encrypted to a key that is not here")
         return +units, hidden
 
     async def _distribute(self, collection: _Collection) -> None:
@@ -322,4 +324,8 @@ class Distributor:
 
 
 def _by_hand(why: str) -> InvalidInput:
-    return InvalidInput("it cannot be shared", why=why, hint="Pay it with: p2pledger confidential raw pay-income")
+    return InvalidInput(
+        "the pool's income cannot be distributed automatically",
+        why=why,
+        hint="Pay it with: p2pledger confidential raw pay-income",
+    )

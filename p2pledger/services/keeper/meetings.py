@@ -57,7 +57,7 @@ class Meetings:
             raise KeeperRefused("the account is not one of the trade's two parties", code="bad_transaction")
         self._keeper.pool(request.security)
         if SignedTicket.decode(request.ticket).account != account:  # An empty one would keep the other side asking.
-            raise KeeperRefused("a party brings a ticket of its own", code="bad_ticket")
+            raise KeeperRefused("each party must present its own ticket", code="bad_ticket")
         seat = Seat(account, int(account == request.buyer), request)
         other = next((each for each in self._waiting if each.terms == seat.terms and each.number != seat.number), None)
         if other is None:
@@ -85,7 +85,9 @@ class Meetings:
     async def offer(self, seat: Seat, request: Offer) -> Transaction:
         leg, other = decode_operation(request.operation), seat.other
         if other is None or seat.leg is not None or not isinstance(leg, TransferNotes):
-            raise PeerFault("a party offers one leg, after it has met the other", code="out_of_turn")
+            raise PeerFault(
+                "a party may offer only one leg, and only after the counterparty has joined", code="out_of_turn"
+            )
         seat.leg = leg
         if other.leg is not None:
             legs = (other.leg, leg) if seat.number else (leg, other.leg)
@@ -98,7 +100,9 @@ class Meetings:
     async def sign(self, seat: Seat, request: Sign) -> Outcome:
         transaction, other = seat.transaction, seat.other
         if other is None or transaction is None or seat.signed is not None:
-            raise PeerFault("a party signs once, after both have offered their legs", code="out_of_turn")
+            raise PeerFault(
+                "a party may sign only once, and only after both have offered their legs", code="out_of_turn"
+            )
         if request.consent is not None:  # A party learns only of the faults of its own leg.
             await self._keeper.check(transaction, seat.number, seat.account, request.consent)
         seat.signed = request

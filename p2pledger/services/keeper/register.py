@@ -114,7 +114,7 @@ def open_store(directory: Path, owner: bytes) -> Iterator[sqlite3.Connection]:
             with db:
                 db.execute("INSERT INTO progress SELECT ?, 0, 0 WHERE NOT EXISTS (SELECT 1 FROM progress)", [owner])
             if db.execute("SELECT owner FROM progress").fetchone()[0] != owner:
-                what = "the store is that of another keeper or network"
+                what = "the store belongs to another keeper or network"
                 raise BadConfiguration(what, where=str(directory), hint="Choose another with --store")
         except (OSError, sqlite3.Error) as error:
             hint = "If it is damaged, move it away, and keep it until a new one is rebuilt from the ledger"
@@ -160,7 +160,7 @@ class Register:
         if not self.db.execute(f"SELECT 1 FROM notes WHERE {unspent} IS NULL", [asset]).fetchone():
             return 0
         if self.height != self._pools_height or asset not in self.pools:
-            raise P2PLedgerError("the register is catching up", code="node_behind")
+            raise P2PLedgerError("the keeper's register is still catching up with the ledger", code="node_behind")
         amounts = self.db.execute(f"SELECT amount FROM notes WHERE {unspent} IS NOT NULL", [asset])
         hidden = self.pools[asset].units - sum(int.from_bytes(amount, "big") for (amount,) in amounts)
         if hidden < 0:
@@ -175,7 +175,7 @@ class Register:
         checked_ms = self.time_ms
         height, listed = await all_pools(self._client)
         if height < self.height:  # Acting on its state would repeat the payments of the later blocks.
-            what = f"node {self._client.node.name} is at height {height}, but the keeper's store at {self.height}"
+            what = f"node {self._client.node.name} is at height {height}, but the keeper's store is at {self.height}"
             hint = "Wait until the node has caught up. If the ledger was reset to a snapshot, delete the store"
             raise P2PLedgerError(what, hint=hint, code="node_behind")
         pools = {asset: pool for asset, pool in listed.items() if pool.keeper == self._account}

@@ -251,7 +251,9 @@ class _Service:
                         return
                     except P2PLedgerError as error:
                         _LOG.warning("a request failed: %s", error)
-                        busy = KeeperRefused("the keeper cannot use the ledger now", why=error.what, code="busy")
+                        busy = KeeperRefused(
+                            "the keeper cannot reach the ledger at the moment", why=error.what, code="busy"
+                        )
                         session.send(messages.encode_response(busy))
                         return
                     self._answered += 1
@@ -273,7 +275,9 @@ class _Service:
         self._requests[account] += 1
         is_own = account == self._keeper.account or pooled_asset(account) in self._keeper.register.pools
         if self._requests[account] > self._settings.quota and not is_own:
-            raise KeeperRefused(f"the account has made {self._settings.quota} requests in this minute", code="busy")
+            raise KeeperRefused(
+                f"the account has used up its quota of {self._settings.quota} requests a minute", code="busy"
+            )
 
     async def _answer(self, account: bytes, request: messages.Request, seats: list[Seat]) -> Reply:
         keeper = self._keeper
@@ -288,7 +292,7 @@ class _Service:
             case messages.Settle(body, signatures, consent):
                 transaction = read_body(body)
                 if len(transaction.operations) != 1:
-                    raise KeeperRefused("only a trade has more than one operation", code="bad_transaction")
+                    raise KeeperRefused("only a trade may have more than one operation", code="bad_transaction")
                 return Result.of(await keeper.submit(transaction, dict(signatures), {0: (account, consent)}))
             case messages.Cosign(body, consent):
                 return messages.Signatures(tuple((await keeper.cosign(read_body(body), account, consent)).items()))
@@ -299,7 +303,9 @@ class _Service:
                 return messages.Body((await self._meetings.offer(seats[0], request)).encode())
             case messages.Sign() if seats:
                 return Result.of(await self._meetings.sign(seats[0], request))
-        raise PeerFault("a session has one trade, which begins with a meeting", code="out_of_turn")
+        raise PeerFault(
+            "a session handles one trade, which must begin with a request to meet the counterparty", code="out_of_turn"
+        )
 
 
 def _admit(identity: Identity) -> tuple[str, str] | None:

@@ -184,7 +184,7 @@ class Keeper:
             policy = await self.policy(account)
             for ticket in lodged:
                 if ticket.account != account:
-                    raise KeeperRefused("an account lodges only its own tickets", code="bad_ticket")
+                    raise KeeperRefused("an account may lodge only its own tickets", code="bad_ticket")
                 ticket.check(self._spec.network_id, policy)
             tickets.lodge(self._db, account, policy.version, lodged)
 
@@ -192,7 +192,7 @@ class Keeper:
         async with self.current():
             query = "SELECT 1 FROM notes WHERE asset = ? AND account = ? AND amount > ? AND spent_ms IS NULL"
             if not any(self._db.execute(query, [asset, payer, stored(0)]).fetchone() for asset in self.register.pools):
-                raise KeeperRefused("only a holder of notes gets a ticket", code="insufficient_notes")
+                raise KeeperRefused("only a holder of notes may request a ticket", code="insufficient_notes")
             is_keeper = any(payer in (pool.keeper, pool.account) for pool in self.register.all_pools.values())
             return tickets.take(self._db, receiver, (await self.policy(receiver)).version, payer, is_keeper=is_keeper)
 
@@ -249,7 +249,9 @@ class Keeper:
             raise KeeperRefused("the keeper signs only one leg, or the two legs of a trade", code="bad_transaction")
         is_fee_right = transaction.max_fee <= await self.client.least_fee() * len(legs)
         if transaction.network_id != self._spec.network_id or not is_fee_right:
-            raise KeeperRefused("the transaction has another network or fee", code="bad_transaction")
+            raise KeeperRefused(
+                "the transaction is for another network, or its maximum fee is too high", code="bad_transaction"
+            )
         if transaction.valid_until > self.register.height + self._spec.parameters.replay_window:
             raise KeeperRefused("the transaction is valid for too long", code="bad_transaction")
         if transaction.fee_payer != pool_of(pools, legs[0].asset).keeper:
@@ -276,7 +278,9 @@ class Keeper:
         receiver = paid.ticket.account
         public = operation.source if isinstance(operation, EnterPool) else getattr(operation, "target", account)
         if public != account or (receiver != account and not isinstance(operation, TransferNotes)):
-            raise KeeperRefused("units enter and leave a pool only for the same account", code="bad_transaction")
+            raise KeeperRefused(
+                "units can enter or leave a pool only from or to the owner's own account", code="bad_transaction"
+            )
         if not paid.amount and not isinstance(operation, LeavePool):  # It would use up tickets, and fill the state.
             raise Refused(Reason.ZERO_AMOUNT)
         if (reason := verify_legs([(leg, net_units(operation))])[0]) is not Reason.OK:
@@ -328,7 +332,7 @@ class Keeper:
         self, transaction: Transaction, signatures: Mapping[bytes, bytes], attempts: Sequence[_Attempt]
     ) -> _Delivery:
         if self._db.execute("SELECT count(*) FROM outbox").fetchone()[0] >= _MAX_OUTBOX:
-            raise KeeperRefused("too many transactions wait for the ledger", code="busy")
+            raise KeeperRefused("too many transactions are waiting for the ledger", code="busy")
         signed, delivery = transaction.signed({**signatures, **await self._signatures(transaction)}), _Delivery()
         with self._db:
             self._db.executemany("INSERT INTO attempts VALUES (?, ?, ?, ?, ?, ?, ?, ?)", map(astuple, attempts))

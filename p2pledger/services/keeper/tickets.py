@@ -52,7 +52,7 @@ def take(db: sqlite3.Connection, account: bytes, version: int, payer: bytes, *, 
         [account, version, payer, is_keeper or fresh > _FOR_KEEPERS],
     ).fetchone()
     if row is None:
-        why = "it lodges tickets with 'p2pledger confidential lodge', and with each payment of its own"
+        why = "the receiver lodges tickets with 'p2pledger confidential lodge', and with each payment that it makes"
         raise KeeperRefused("the keeper has no ticket of the receiver", why=why, code="no_ticket")
     with db:
         db.execute("UPDATE tickets SET taken_by = ? WHERE digest = ?", [payer, row[0]])

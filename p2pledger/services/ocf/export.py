@@ -117,7 +117,7 @@ class _Export:
     def _text(self, asset: bytes, units: int) -> str:
         text = exact_text(Fraction(units, 10 ** self._decimals.get(asset, 0)))
         if len(text.partition(".")[2]) > 10:
-            raise InvalidInput(f"OCF has ten decimals, too few for {text} {asset_text(asset)}", code="bad_ocf")
+            raise InvalidInput(f"OCF allows only ten decimals, too few for {text} {asset_text(asset)}", code="bad_ocf")
         return text
 
     def _add(self, kind: str, day: int = 0, /, **fields: Any) -> Json:

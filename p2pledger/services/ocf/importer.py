@@ -242,7 +242,7 @@ class _Run:
         own = (code for code, keeper in sorted(market.keepers.items()) if keeper in market.own[:1])
         self._register = register.upper() or next(own, "")
         if self._register not in market.keepers:
-            what = f"there is no register {register}" if register else "the key of no register's keeper is here"
+            what = f"there is no register {register}" if register else "no register keeper's key is available here"
             raise InvalidInput(what, hint=f"Give --register {' or '.join(market.keepers)}", code="usage")
         self._company = await self._party(issuer, company or issuer.text("legal_name"), "--company NAME", bool(company))
         self._standing.company, taken = self._company, {market.skeleton(self._company)}
@@ -270,7 +270,7 @@ class _Run:
             with package.attempt():
                 isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
                 if not isin_is_valid(isin):
-                    raise InvalidInput(f"{isin} is no ISIN with its check digit", code="usage")
+                    raise InvalidInput(f"{isin} is not an ISIN with a valid check digit", code="usage")
                 decimals = str(outline.decimals[identifier])
                 self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
                 name = market.assets[asset].name if asset in market.assets else clipped(item.text("name"), 64)
@@ -291,13 +291,17 @@ class _Run:
             salt = self._standing.salt(name, company)
             if any(account == account_opened(market.own[0], salt, each) for each in policies):
                 hint = f"Confirm it, or choose a new name, with {option}. --same-parties confirms all"
-                raise item.error(f"{name}, a stakeholder of {company}, may be a namesake", hint=hint, code="name_taken")
+                raise item.error(
+                    f"{name}, a stakeholder of {company}, may be a different person with the same name",
+                    hint=hint,
+                    code="name_taken",
+                )
 
     async def _party(self, item: Item, name: str, option: str, is_chosen: bool) -> str:
         """Find or add a party. Anybody can register a name, so an existing one needs a local key or confirmation."""
         market = self._market
         if not 0 < len(name.encode()) <= 200:
-            raise item.error("a party's name has 1 to 200 bytes", hint=f"Give another with {option}")
+            raise item.error("a party's name must have 1 to 200 bytes", hint=f"Give another with {option}")
         if (account := market.find_party(name)) is None:
             self._add("parties", item, name, "investor", self._package.issuer.text("country_of_formation"), "", "", "")
             return name
@@ -313,7 +317,9 @@ class _Run:
             return found[0]
         if found:
             hint = f"Give --money {' or '.join(map(asset_text, found))}"
-            raise InvalidInput(f"several moneys could pay exercise prices in {currency}", hint=hint, code="usage")
+            raise InvalidInput(
+                f"several assets could serve as money for exercise prices in {currency}", hint=hint, code="usage"
+            )
         what = "the ledger has no such money yet, so the company must sign each exercise that is paid in"
         self._package.warnings.add(what, currency)
         return currency.encode().ljust(16, b"\0")
@@ -381,7 +387,7 @@ class _Run:
         digest = reduce(chained, plan.entries[: table.imported], b"")
         if digest != table.digest or (table.is_live and table.imported < plan.stated):
             hint = "A cap table is imported once. Give --company NAME to import this one as another company"
-            what = f"{self._company} has another history on the ledger"
+            what = f"{self._company} already has a different history on the ledger"
             raise _CannotContinue(InvalidInput(what, hint=hint, code="bad_history"))
         return len(plan.entries) if table.is_live else table.imported
 

@@ -254,7 +254,9 @@ class Options:
         for successors, expected in (([balance] * bool(balance), row.outstanding - units), (results, units)):
             issuances = [referenced(item, "a successor", recorder.issuances, each) for each in successors]
             if issuances and sum(map(self._units, issuances)) != expected:
-                raise not_adding_up(item, f"the successors of {row.terms.grant} have another quantity")
+                raise not_adding_up(
+                    item, f"the successor securities of {row.terms.grant} do not add up to its quantity"
+                )
         if (ended := row.outstanding if balance else units) or security not in self._forfeited:
             recorder.record(item, CancelOptions(row.terms.asset, row.terms.grant, ended, reason=clipped(reason, 100)))
         self._pools.give_back(item, security, ended - units * is_cancellation)

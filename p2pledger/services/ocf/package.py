@@ -115,12 +115,12 @@ class Item:
         if type(self.values.get(name)) is int:
             self._read.add(name)
             return str(self.values[name])
-        return self._get(name, str, "a text", default).encode(errors="replace").decode()
+        return self._get(name, str, "a string", default).encode(errors="replace").decode()
 
     def texts(self, name: str) -> list[str]:
         found = self._get(name, list, "a list", [])
         if not all(isinstance(each, str) for each in found):
-            raise self.error(f"{name} must be a list of texts")
+            raise self.error(f"{name} must be a list of strings")
         return [each.encode(errors="replace").decode() for each in found if each]
 
     def flag(self, name: str) -> bool:
@@ -128,7 +128,7 @@ class Item:
 
     def numeric(self, name: str, default: str | None = None) -> str:
         if not _NUMERIC.fullmatch(text := self.text(name, default)):
-            raise self.error(f"{name} is {text[:40]!r}, which is no number of up to ten decimals")
+            raise self.error(f"{name} is {text[:40]!r}, which is not a number with at most ten decimals")
         return text
 
     def number(self, name: str) -> Fraction:
@@ -153,12 +153,12 @@ class Item:
         except ValueError:
             day = 0
         if not day:
-            raise self.error(f"{name} is {self.text(name)[:40]!r}, which is no date after 1970-01-01")
+            raise self.error(f"{name} is {self.text(name)[:40]!r}, which is not a date after 1970-01-01")
         return day
 
     def choice(self, name: str, choices: Mapping[str, _T], default: str | None = None) -> _T:
         if (text := self.text(name, default)) not in choices:
-            raise self.error(f"{name} is {text[:40]!r}, which is none of {', '.join([*choices][:8])}")
+            raise self.error(f"{name} is {text[:40]!r}, which is not one of {', '.join([*choices][:8])}")
         return choices[text]
 
     def part(self, name: str) -> Item:
@@ -292,11 +292,11 @@ def _parsed(data: bytes, name: str) -> Item:
 def _read(read: Callable[[str, int], bytes], name: str) -> Package:
     manifest, left = _parsed(read(name, MAX_PACKAGE_BYTES), name), MAX_PACKAGE_BYTES
     if manifest.text("file_type", "") != "OCF_MANIFEST_FILE":
-        raise manifest.error("this is no OCF manifest", hint=f"Give the package's {MANIFEST}, or its folder")
+        raise manifest.error("this is not an OCF manifest", hint=f"Give the package's {MANIFEST}, or its folder")
     package = Package(manifest.part("issuer"), {kind: [] for kind in FILES}, [manifest])
     package.issuer.type, package.issuer.id = "ISSUER", package.issuer.text("id", "issuer")
     if not (version := manifest.text("ocf_version")).startswith("1."):
-        raise manifest.error(f"it is of OCF {version[:40]}, and only version 1 can be read")
+        raise manifest.error(f"it uses OCF {version[:40]}, but only version 1 can be read")
     if version != VERSION:
         package.warnings.add(f"it is read as OCF {VERSION}, but states another version", version[:40])
     manifest.type, listed = "OCF_MANIFEST_FILE", set()
@@ -313,7 +313,7 @@ def _read(read: Callable[[str, int], bytes], name: str) -> Package:
             except OSError as error:
                 raise _unreadable(error, relative) from None
             if entry.text("md5", "").lower() != md5(data, usedforsecurity=False).hexdigest():
-                package.warnings.add("the manifest's MD5 sum does not fit", relative)
+                package.warnings.add("the manifest's MD5 sum does not match", relative)
             package.items[kind] += _items(package, _parsed(data, relative), kind)
     package.raise_errors()  # Without all files, the history would show errors that it does not have.
     return package

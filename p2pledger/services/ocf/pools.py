@@ -109,7 +109,7 @@ class Pools:
         if (plan := self._origins.get(security := issuance.text("security_id"))) is None:
             return ""
         if (name := self._class_of(security)) not in plan_classes(plan):
-            raise issuance.error(f"its class {name} is none of its plan {plan.id}")
+            raise issuance.error(f"its class {name} does not belong to its plan {plan.id}")
         if self._is_pooled(security):
             return self.row(plan).terms.name
         self._spend(issuance, plan, security, units_of(issuance, "quantity", self._recorder.decimals[name]))

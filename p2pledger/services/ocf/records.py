@@ -105,10 +105,10 @@ class Records:
     def end(self, item: Item) -> list[str]:
         recorder, security, ending = self._recorder, item.text("security_id"), ENDINGS[item.type]
         if security not in self._open:
-            raise not_adding_up(item, f"security {security} is ended twice")
+            raise not_adding_up(item, f"security {security} is ended by two transactions")
         row, kind = self._row(security), item.type.rpartition("_")[0] + "_ISSUANCE"
         if recorder.issuances[security].type != kind:
-            raise not_adding_up(item, f"security {security} is of another kind")
+            raise not_adding_up(item, f"security {security} is of the wrong kind for this transaction")
         self._open.remove(security)
         if row.has_expired(recorder.replay.day):
             if ending in (RecordEnding.CONVERSION, RecordEnding.TRANSFER) or item.has("balance_security_id"):
@@ -122,10 +122,12 @@ class Records:
             issuance = referenced(item, "a successor", recorder.issuances, each)
             if issuance.type == kind and is_recorded_earlier(issuance):
                 if each not in self._open or each in self._displaced:
-                    raise not_adding_up(item, f"its successor {each} is not open by then")
+                    raise not_adding_up(item, f"its successor {each} is not outstanding at that date")
                 continue
             if issuance.type != kind or each in self.labels:
-                raise not_adding_up(item, f"its successor {each} is of another kind, or the result of two transactions")
+                raise not_adding_up(
+                    item, f"its successor {each} is of the wrong kind, or is the result of two transactions"
+                )
             recorder.note_date(item, issuance)
             self.issue(issuance)
         if ending in (RecordEnding.CANCELLATION, RecordEnding.TRANSFER):
@@ -168,7 +170,7 @@ class Records:
             issuance.skip("vestings", "vesting_terms_id")
         elif is_late or not remarked(issuance, Remark.RECORDED):
             if (held := self._stock.live.get(security)) is None:
-                raise not_adding_up(issuance, "its vesting is recorded after its end")
+                raise not_adding_up(issuance, "its vesting is recorded after the security has ended")
             terms = RecordKind.STOCK_VESTING, held.holder, held.asset, held.quantity
             schedule = self._schedules.of(issuance, self._decimals(issuance))
             self._add(issuance, AddRecord(self._company, held.label, *terms, **schedule))

@@ -110,7 +110,7 @@ class Stock:
         parts, holders = dict[Item, int](), set[bytes]()
         for item in group:
             if (security := item.text("security_id")) not in self.live:
-                raise not_adding_up(item, f"security {security} is ended twice")
+                raise not_adding_up(item, f"security {security} is ended by two transactions")
             source = self.live.pop(security)
             decimals = recorder.decimals[recorder.class_of(recorder.issuances[security])]
             name = QUANTITY_FIELDS.get(occasion)
@@ -125,7 +125,9 @@ class Stock:
                 whole, part, rest = (
                     exact_text(Fraction(each, 10**decimals)) for each in (source.quantity, taken, kept)
                 )
-                raise not_adding_up(item, f"{source.label} has {whole} shares, but {part} leave it and {rest} remain")
+                raise not_adding_up(
+                    item, f"{source.label} has {whole} shares, but the transaction removes {part} and leaves {rest}"
+                )
             ended.append(source.label)
             parts[item] = taken
             holders.add(source.holder)

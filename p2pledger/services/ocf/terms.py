@@ -79,14 +79,14 @@ def units_of(item: Item, name: str, decimals: int) -> int:
     """Return a quantity in smallest units. Nothing is rounded."""
     units: Fraction = item.number(name) * 10**decimals
     if units.denominator > 1 or units > U64_MAX:
-        raise item.error(f"{name} is {item.text(name)}, which does not fit 64 bits with {decimals} decimals")
+        raise item.error(f"{name} is {item.text(name)}, which does not fit in 64 bits with {decimals} decimals")
     return int(units)
 
 
 def money_of(item: Item, name: str) -> tuple[Fraction, str]:
     part = item.part(name)
     if not re.fullmatch("[A-Z]{3}", currency := part.text("currency")):
-        raise item.error(f"the currency of {name} is no code of three capital letters")
+        raise item.error(f"the currency of {name} is not a code of three capital letters")
     return part.number("amount"), currency
 
 
@@ -154,7 +154,7 @@ def _with_cliff(item: Item, condition: VestingCondition) -> list[VestingConditio
         cliff = item.part("cliff_condition").part("period")
         count, rest = divmod(cliff.integer("length"), condition.length or 1)
         if rest or cliff.text("type") != period.text("type") or period.has("cliff_installment"):
-            raise item.error("cliff_condition is no whole number of periods, or comes with cliff_installment")
+            raise item.error("cliff_condition is not a whole number of periods, or is combined with cliff_installment")
     if count < 2:
         return [condition]
     portion = Fraction(condition.numerator, condition.denominator)

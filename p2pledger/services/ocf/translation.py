@@ -321,7 +321,7 @@ class _Translation:
                 coming = {each for item in blocked for name in _SECURITIES[2:] for each in item.raw_texts(name)}
                 security = next((each for each in waiting if each not in coming), next(iter(waiting)))
                 known = security in self._recorder.issuances
-                when = "is not issued by then, or is of another kind" if known else "is never issued"
+                when = "is not issued by then, or is of the wrong kind" if known else "is never issued"
                 for group in waiting[security]:
                     self._package.refuse(not_adding_up(group[0], f"security {security} {when}"))
                     group[0].has_failed = True
@@ -466,9 +466,9 @@ def _company(issuer: Item) -> Company:
     try:
         formed = date.fromisoformat(issuer.text("formation_date")).isoformat()
     except ValueError:
-        raise issuer.error("formation_date is no date") from None
+        raise issuer.error("formation_date is not a date") from None
     if not re.fullmatch("[A-Z]{2}", country := issuer.text("country_of_formation")):
-        raise issuer.error("country_of_formation is no code of two capital letters")
+        raise issuer.error("country_of_formation is not a code of two capital letters")
     return Company(clipped(issuer.text("legal_name"), 200), country, formed)
 
 

@@ -108,6 +108,6 @@ def written_details(terms: AddRecord) -> dict[str, Any]:
         details = None
     stated = details.setdefault(field, [] if terms.details else triggers) if isinstance(details, dict) else None
     if not isinstance(stated, list) or not all(isinstance(each, dict) for each in stated):
-        raise InvalidInput(f"the details of the record {terms.label} are no JSON object of OCF", code="bad_ocf")
+        raise InvalidInput(f"the details of the record {terms.label} are not an OCF JSON object", code="bad_ocf")
     kept = _kept("TX_WARRANT_ISSUANCE" if is_warrant else "TX_CONVERTIBLE_ISSUANCE")
     return ({} if is_warrant else {"seniority": 1}) | {name: details[name] for name in kept if name in details}

@@ -61,8 +61,10 @@ class Description:
         for turn in proof.turns:
             chain.add(turn)
         if not RefuseTrade.exists_in(finality.certified.protocol_version):
-            why = "it could not even refuse a trade, so every earmark would stay"
-            raise InvalidInput("the network's rules know no trades across ledgers", why=why, code="not_in_force")
+            why = "it could not even refuse a trade, so earmarked units would never be released"
+            raise InvalidInput(
+                "the network's rules version does not support trades across ledgers", why=why, code="not_in_force"
+            )
         return cls(data, chain.genesis, finality, chain)
 
     @classmethod
@@ -101,7 +103,7 @@ class Description:
                 facts = self.link_fields(min(link.epoch, self.validators.epoch))
                 why = ", ".join(name for name, value in facts.items() if getattr(link, name) != value)
                 if not why and link.validators != self.finality.validators.members:
-                    why = "validators: former ones could forge a chain"
+                    why = "its validators, and former validators could forge a chain"
                 if not why:
                     return
                 why = f"it differs in {why}"

@@ -163,9 +163,9 @@ class LinkedLedgers:
         ledgers = {leg.ledger: self[leg.ledger] for leg in written}
         if len(ledgers) < 2:
             hint = "On one ledger, use: p2pledger tx trade"
-            raise InvalidInput("a trade across ledgers needs legs on at least two", hint=hint, code="bad_leg")
+            raise InvalidInput("a trade across ledgers needs legs on at least two ledgers", hint=hint, code="bad_leg")
         if idle := calendars.keys() - ledgers.keys():
-            raise InvalidInput(f"there is a calendar but no leg on {min(idle)!r}", code="bad_leg")
+            raise InvalidInput(f"a calendar is given for {min(idle)!r}, but the trade has no leg there", code="bad_leg")
         parts = []
         for label, ledger in ledgers.items():
             names = await ledger.names(fresh=True)
@@ -180,7 +180,7 @@ class LinkedLedgers:
                 if leg.ledger == label
             ]
             if any(not leg.amount or leg.deliverer == leg.receiver for leg in own):
-                raise InvalidInput(f"a leg on {label} moves nothing", code="bad_leg")
+                raise InvalidInput(f"a leg on {label} has an amount of zero", code="bad_leg")
             deliverers = {names.accounts[leg.deliverer] for leg in written if leg.deliverer in names.accounts}
             refusers = deliverers.difference(account for leg in own for account in (leg.deliverer, leg.receiver))
             conditions = calendars.get(label, ""), tuple(sorted(refusers)), await _ledger_ms(ledger)
@@ -314,7 +314,7 @@ class LinkedLedgers:
         for name in names.keys:
             if name in names.accounts:
                 return name
-        raise InvalidInput(f"nobody is named to pay the fees on {on}", hint="Name a party", code="no_key")
+        raise InvalidInput(f"no party is given to pay the fees on {on}", hint="Name a party", code="no_key")
 
     @_read_only
     async def _earmarking(self, terms: CrossTerms, on: str, issue: bool) -> list[Operation]:
@@ -328,7 +328,9 @@ class LinkedLedgers:
                         raise InvalidInput(f"the amounts on {label} are dated in the future", why=why, code="bad_terms")
         issued = [leg for leg in part.legs if issue and leg.deliverer == await issuer_of(self[on].client, leg.asset)]
         if issue and not issued:
-            raise InvalidInput(f"no issuer delivers its own asset on {on}", code="usage")
+            raise InvalidInput(
+                f"no leg on {on} is delivered by its asset's issuer, so nothing can be issued", code="usage"
+            )
         await require_counterparts(terms, self.ledgers, on)
         await require_links(terms, self.ledgers, on, self._checks)
         return [*(Issue(leg.asset, leg.deliverer, leg.amount) for leg in issued), terms.earmark(part.ledger)]
@@ -425,7 +427,7 @@ def ledger_directories(directories: Sequence[str | Path]) -> dict[str, Path]:
         for path in inner or [directory]:
             name = Path(os.path.abspath(path)).name
             if found.setdefault(name, path) is not path:
-                hint = "A ledger is called after its directory. Rename one, or give a symbolic link"
+                hint = "A ledger takes its name from its directory. Rename one, or give a symbolic link"
                 raise InvalidInput(f"two directories are called {name}", hint=hint, code="usage")
     return found
 

@@ -66,7 +66,10 @@ def load_terms(path: str | Path) -> CrossTerms:
             raise PeerFault("it has two parts on one ledger")
         return terms
     except PeerFault as fault:
-        what, hint = "these are no terms of a trade", "The file is binary: send it as an attachment, and do not edit it"
+        what, hint = (
+            "this file does not contain the terms of a trade",
+            "The file is binary: send it as an attachment, and do not edit it",
+        )
         raise InvalidInput(what, where=str(path), why=str(fault), hint=hint, code="bad_terms") from None
 
 

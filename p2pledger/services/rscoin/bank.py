@@ -128,14 +128,22 @@ class Bank:
             scheme = await self._report(result)
             if result.short and not force:
                 silent = ", ".join(key.hex()[:16] for key in result.silent)
-                hint = "Start the silent mintettes, and close again. Forcing it can lose payments that have receipts"
+                hint = (
+                    "Start the mintettes that do not answer, and close the period again. Forcing it can lose payments "
+                    "that have receipts"
+                )
                 what = f"shard {result.short[0]} has too few sealed logs"
                 raise RscoinFailed(what, why=f"silent: {silent}", hint=hint, code="logs_missing")
             expelled = {line.key for line in scheme.named if line.offence}
             unused = [each for each in unused if each.key not in expelled]
             if len(cheats := [each for each in chosen if each.key in expelled]) > len(unused):
-                why, hint = ", ".join(map(address_text, cheats)), "Close again, with a spare for each"
-                raise RscoinFailed("mintettes are expelled", why=why, hint=hint, code="spares_needed")
+                why, hint = (
+                    ", ".join(map(address_text, cheats)),
+                    "Close the period again, with a spare mintette for each",
+                )
+                raise RscoinFailed(
+                    "more mintettes were expelled than there are spares", why=why, hint=hint, code="spares_needed"
+                )
             chosen = [unused.pop(0) if each in cheats else each for each in chosen]
             notes = await self._with_entries(result.notes, scheme)
             unreached = await self._open(period.number + 1, chosen, notes, scheme.entries, result.covered)
@@ -154,7 +162,7 @@ class Bank:
     async def _scheme(self) -> RscoinScheme:
         scheme = await self._party.scheme()
         if scheme.central_bank != self._party.account:
-            raise InvalidInput("only the issuer of the money runs its periods", code="not_the_bank")
+            raise InvalidInput("only the issuer of the money may open and close its periods", code="not_the_bank")
         return scheme
 
     async def _report(self, result: Audit) -> RscoinScheme:
@@ -173,7 +181,9 @@ class Bank:
         while number < scheme.entries:
             page = (await self._party.client.view(RscoinEntries, "rscoin_entries", scheme.asset, number)).statement
             if not page.lines or page.lines[0].number != number:
-                raise RscoinFailed("the node's entries do not continue", hint="Close again", code="stale_entries")
+                raise RscoinFailed(
+                    "the node's list of RSCoin entries has a gap", hint="Close the period again", code="stale_entries"
+                )
             for entry in page.lines[: scheme.entries - number]:
                 if entry.is_issue:
                     notes[entry.note] = Note(entry.note, entry.owner, entry.amount).encode()

@@ -57,7 +57,9 @@ def address_of(text: str) -> MintetteAddress:
     """Return the address of ``KEY@HOST:PORT``. Raises InvalidInput."""
     found = re.fullmatch(r"([0-9a-fA-F]{64})@([\w.:-]{1,253}):([0-9]{1,5})", text.strip(), re.ASCII)
     if found is None or not 0 < int(found[3]) < 65_536:
-        raise InvalidInput(f"{text!r} is not a mintette", hint="Write KEY@HOST:PORT, as it prints it", code="usage")
+        raise InvalidInput(
+            f"{text!r} is not a mintette", hint="Write KEY@HOST:PORT, as the mintette prints it", code="usage"
+        )
     return MintetteAddress(bytes.fromhex(found[1]), found[2], int(found[3]))
 
 

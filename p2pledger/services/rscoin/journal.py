@@ -41,7 +41,9 @@ def locked(folder: Path, holder: str) -> Iterator[None]:
 
 def _damaged(path: Path) -> DamagedStore:
     hint = "Start a mintette in a new folder, and ask the bank to name its new key"
-    return DamagedStore("the mintette cannot know what it has signed", where=str(path), hint=hint)
+    return DamagedStore(
+        "the mintette's log is damaged, so it cannot know what it has signed", where=str(path), hint=hint
+    )
 
 
 def _numbered(folder: Path, prefix: str = "") -> list[Path]:

@@ -88,7 +88,7 @@ class Party:
     def period_of(self, scheme: RscoinScheme) -> Period:
         """Return a scheme's current period. Raises InvalidInput ``no_rscoin`` if the scheme has ended."""
         if not scheme.mintettes:
-            raise InvalidInput("the central bank has ended the notes of this money", code="no_rscoin")
+            raise InvalidInput("the central bank has withdrawn the RSCoin notes of this money", code="no_rscoin")
         return Period(self.scheme_id, scheme.period, scheme.mintettes, scheme.roots)
 
     async def send(self, operation: Operation) -> Outcome:
@@ -97,7 +97,7 @@ class Party:
     def units(self, amount: str | int | Decimal) -> int:
         """Return the smallest units of a decimal amount."""
         if isinstance(amount, bool | float):
-            raise InvalidInput("an amount is a string, an int or a Decimal", code="bad_amount")
+            raise InvalidInput("an amount must be a string, an int or a Decimal", code="bad_amount")
         text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
         return int(field_value(fields.Amount("amount"), text, self.names, self.asset))
 

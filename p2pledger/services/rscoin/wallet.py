@@ -108,9 +108,9 @@ class Wallet:
         async with self._current() as committee:
             if shown.period != committee.period.id:
                 hint = "The notes of earlier periods are in the balance without their receipts"
-                raise InvalidInput("the receipt is not of the current period", hint=hint, code="other_period")
+                raise InvalidInput("the receipt does not belong to the current period", hint=hint, code="other_period")
             if (payment := shown.proven(committee.period)) is None:
-                raise InvalidInput("three mintettes have not committed this payment", code="bad_receipt")
+                raise InvalidInput("this payment lacks the commitments of three mintettes", code="bad_receipt")
             own = [note for note in payment.outputs if owner_of(note) == self._key and note_of(note).is_spendable]
             if not own:
                 raise InvalidInput("the payment has no note for this wallet", code="not_the_payee")
@@ -144,8 +144,13 @@ class Wallet:
                     total, refusal = total + note.amount, refusal or why
                 self._store(replace(self._purse, claims=tuple(each for each in self._purse.claims if each != claim)))
         if refusal:
-            hint = "It is paid as soon as it may be. See: p2pledger market obligation list"
-            raise RscoinFailed("the money is held for the account", why=refusal, hint=hint, code="redemption_owed")
+            hint = "It is paid as soon as the account may receive it. See: p2pledger market obligation list"
+            raise RscoinFailed(
+                "the redeemed money cannot be paid yet, and is owed to the account",
+                why=refusal,
+                hint=hint,
+                code="redemption_owed",
+            )
         return party.amount(total)
 
     async def _refusal(self, amount: int) -> str:
@@ -166,7 +171,9 @@ class Wallet:
             earlier = [each for each in self._purse.sent if once and each.once == once and each.status != Status.LAPSED]
             sent, is_final, refusal = earlier[0] if earlier else None, bool(earlier), None
             if sent is not None and note_of(sent.payment.outputs[0])[1:] != output:
-                raise InvalidInput(f"{once!r} names another payment", code="once_used")
+                raise InvalidInput(
+                    f"the idempotency key {once!r} was already used for a different payment", code="once_used"
+                )
             if sent is None and output.account == self._party.account and (why := await self._refusal(output.amount)):
                 hint = "The notes can still be spent. Pay them to a party that may hold the money"
                 raise InvalidInput("the account cannot receive the money", why=why, hint=hint, code="not_redeemable")

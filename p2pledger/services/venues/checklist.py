@@ -50,7 +50,7 @@ class Checklist:
     ) -> None:
         """Run and record one step, which returns its finding or raises. ``advice`` is used if its error has no hint."""
         if self._obstacle:
-            self.checks.append(Check(name, Result.SKIPPED, f"it needs the step {self._obstacle}"))
+            self.checks.append(Check(name, Result.SKIPPED, f"it needs the step '{self._obstacle}' to pass first"))
             return
         check = Check(name, Result.FAILED, f"no answer within {self._timeout_s:g} s", advice)
         with trio.move_on_after(self._timeout_s):

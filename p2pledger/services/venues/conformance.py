@@ -106,7 +106,7 @@ class _LedgerSteps:
     async def book(self, symbol: str) -> tuple[BookLine, int]:
         """Return a book of the venue, and the ledger's time."""
         if not self._venue:
-            raise Skipped("it needs the step party")
+            raise Skipped("it needs the step 'party' to pass first")
         if not (lines := (await self._client.books(venue=self._venue, symbol=symbol[:16])).statement.lines):
             raise Failed(f"the venue has no book {symbol}", f"Add it to the file, and run {self._apply}")
         return lines[0], self._market.now_ms
@@ -143,13 +143,15 @@ class _LedgerSteps:
         name = self._entry.name
         if (account := self._market.find_party(name)) is None:
             sponsor = self._entry.sponsor or "its sponsor"
-            raise Failed(f"{name} is no party", f"{sponsor} and then the venue must run {self._apply}")
+            raise Failed(f"{name} is not a registered party", f"{sponsor} and then the venue must run {self._apply}")
         self._venue = await self._market.read_policy(account)
         return f"account {account.hex()[:16]}"
 
     async def _role(self) -> str:
         if "venue" not in (roles := self._market.parties[self._venue].roles):
-            raise Failed(f"it is only {', '.join(roles)}", "Its sponsor or a vote must give it the role venue")
+            raise Failed(
+                f"it has only the roles {', '.join(roles)}", "Its sponsor or a vote must give it the role venue"
+            )
         return "venue"
 
     async def _key(self) -> str:

@@ -24,7 +24,7 @@ _VENUE_KEYS: Final = {
     **dict.fromkeys(("securities", "members", "accounts"), list),
     **dict.fromkeys(("terms", "books", "fix"), dict),
 }
-_KINDS: Final[Mapping[type, str]] = {str: "a text", list: "a list of texts", dict: "a table"}
+_KINDS: Final[Mapping[type, str]] = {str: "a string", list: "a list of strings", dict: "a table"}
 _MAX_NAME_BYTES: Final = 200
 
 
@@ -140,7 +140,7 @@ class _Reader:
                 self.problems.append(Problem(name, key, f"{value[:80]!r} is not {form}"))
                 return ""
             if identity and (owner := self._owners.setdefault((key, identity), name)) != name:
-                self.problems.append(Problem(name, key, f"it is the same as that of venue {owner}"))
+                self.problems.append(Problem(name, key, f"venue {owner} has the same value"))
             return value
 
         key, lei, country, mic = (table.get(each, "") for each in ("public_key", "lei", "country", "mic"))

@@ -60,7 +60,7 @@ class Probe:
                 raise Failed("the gateway has closed the connection")
             self._framer.feed(data)
         if not isinstance(frame, bytes):
-            raise Failed("the gateway's bytes are no FIX message")
+            raise Failed("the gateway sent bytes that are not a FIX message")
         message, fault = self._dictionary.read(frame)
         expected, is_duplicate = self._next_in, message.header.flag(Tag.PossDupFlag)
         self._next_in += not is_duplicate

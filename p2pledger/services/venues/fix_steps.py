@@ -117,11 +117,11 @@ class FixSteps:
         self._config = gateway_config(self._file, [self._entry]) if path is None else load_config(path)
         self.tenant = next((each for each in self._config.tenants if each.party == name), None)
         if self.tenant is None:
-            raise Failed(f"{name} is no tenant of {path}", "Add it to the tenants")
+            raise Failed(f"{name} is not a tenant of {path}", "Add it to the tenants")
         if self.tenant.venue not in ("", name):
             raise Failed(f"the tenant sends its orders to {self.tenant.venue}", "Remove its setting venue")
         if (own := self._session(Right.ORDERS)) is None:
-            advice = f'Add a session with comp_id = "{PREFIX}" and the right orders, and restart the gateway'
+            advice = f'Add a session with comp_id = "{PREFIX}" and "orders" in its rights, and restart the gateway'
             raise Failed("no session is reserved for this test, which resets its sequence numbers", advice)
         self._own = own
         return f"session {own.settings.name}"
@@ -252,7 +252,8 @@ class FixSteps:
         if reject.get(Tag.RefTagID) != str(Tag.Side.value):
             advice = "The session's dictionary must allow a plain limit order"
             raise Failed(
-                f"an order is rejected for another fault than its missing Side: {reject.get(Tag.Text)}", advice
+                f"an order without Side was rejected for a different reason than expected: {reject.get(Tag.Text)}",
+                advice,
             )
         return "an order without Side (54) gets a Reject"
 
@@ -264,7 +265,11 @@ class FixSteps:
         report = await self._answer("D", self._request(_NO_SYMBOL, "1", "1"))
         if report.get(Tag.OrdRejReason) != _UNKNOWN_SYMBOL:
             advice = "Check the session's accounts"
-            raise Failed(f"an order for an unknown symbol is refused for another cause: {report.get(Tag.Text)}", advice)
+            raise Failed(
+                "an order for an unknown symbol was refused for a different reason than expected: "
+                f"{report.get(Tag.Text)}",
+                advice,
+            )
         return "an order for an unknown symbol is rejected"
 
     async def _executed(self, type: str, request: dict[int, Value], exec_type: str) -> None:
@@ -279,7 +284,7 @@ class FixSteps:
             raise Skipped("not asked for", "--book SYMBOL enters, replaces and cancels a real order")
         book, now_ms = await find_book(symbol)
         if book.calendar or {book.phase, *(each.phase for each in book.timetable)} != {"call"}:
-            advice = 'Use a book that never leaves its call: calendar = "" and timetable = ["00:00 call"]'
+            advice = 'Use a book that stays in its call auction: calendar = "" and timetable = ["00:00 call"]'
             raise Failed(f"an order in {book.symbol} could trade, so none was sent", advice)
         if copies := self._session(Right.DROP_COPY):
             self._copies, _ = await self._logged_on(await self._secured(await self._connect()), copies, 0)
@@ -291,7 +296,7 @@ class FixSteps:
 
     def _change(self) -> dict[int, Value]:
         if not self._open_order:
-            raise Skipped("it needs the step fix_order")
+            raise Skipped("it needs the step 'fix_order' to pass first")
         return self._open_order | {Tag.ClOrdID: _reference(), Tag.OrigClOrdID: self._references[-1]}
 
     async def _replace(self) -> str:
@@ -306,10 +311,10 @@ class FixSteps:
 
     async def _drop_copy(self) -> str:
         if not self._references:
-            raise Skipped("it needs the step fix_order")
+            raise Skipped("it needs the step 'fix_order' to pass first")
         if self._copies is None:
             raise Skipped(
-                "no session is reserved for it", f'Add one with comp_id = "{PREFIX}-COPY" and the right drop_copy'
+                "no session is reserved for it", f'Add one with comp_id = "{PREFIX}-COPY" and "drop_copy" in its rights'
             )
         wanted = set(self._references)
         await self._test_request()

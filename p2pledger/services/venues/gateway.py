@@ -20,7 +20,9 @@ _DICTIONARIES: Final = ("dictionary", "transport_dictionary")
 def gateway_config(file: VenueFile, venues: Iterable[VenueEntry]) -> Config:
     """Return the configuration with these venues as tenants. Raises BadConfiguration."""
     if "tenants" in file.gateway:
-        raise BadConfiguration("[gateway] has no tenants: the venues' fix tables are", where=str(file.path))
+        raise BadConfiguration(
+            "[gateway] must not list tenants: each venue's fix table defines one", where=str(file.path)
+        )
     return config_of({**file.gateway, "tenants": [_tenant(file, each) for each in venues]}, file.path)
 
 
@@ -37,7 +39,7 @@ def served_config(path: Path) -> tuple[Config, list[str]]:
     tenants = gateway_config(file, venues := [each for each in file.venues.values() if each.fix]).tenants
     absent = [tenant.party for tenant in tenants if not tenant.key.exists()]
     if len(absent) == len(tenants):
-        raise BadConfiguration("the key of no venue is here", where=str(tenants[0].key))
+        raise BadConfiguration("no venue's key is available here", where=str(tenants[0].key))
     return gateway_config(file, [each for each in venues if each.name not in absent]), absent
 
 
@@ -55,7 +57,7 @@ def gateway_problems(file: VenueFile, venues: Iterable[VenueEntry]) -> Iterator[
             yield Problem(entry.name, "fix", str(error))
         else:
             if (owner := owners.setdefault(checked.comp_id, entry.name)) != entry.name:
-                yield Problem(entry.name, "fix.comp_id", f"it is the same as that of venue {owner}")
+                yield Problem(entry.name, "fix.comp_id", f"venue {owner} has the same value")
 
 
 def _tenant(file: VenueFile, entry: VenueEntry) -> dict[str, Any]:

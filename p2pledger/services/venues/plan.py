@@ -165,10 +165,10 @@ class Plan:
     async def _new_party(self, entry: VenueEntry) -> None:
         market, name = self._market, entry.name
         if other := self._skeletons.get(market.skeleton(name)):
-            raise BadCell("name", f"it looks like {other}, which is on the ledger")
+            raise BadCell("name", f"it could be confused with {other}, which is already on the ledger")
         if lacking := [key for key in ("sponsor", "lei", "country") if not getattr(entry, key)]:
             is_named = any(each.venue == name and each.key in lacking for each in self.problems)
-            raise BadCell("", "" if is_named else f"it is no party yet, and so needs {', '.join(lacking)}")
+            raise BadCell("", "" if is_named else f"it is not a registered party yet, so it needs {', '.join(lacking)}")
         if owner := self._leis.get(entry.lei):
             raise BadCell("lei", f"it is the LEI of {owner}")
         sponsor = await market.account("sponsor", entry.sponsor)
@@ -211,17 +211,17 @@ class Plan:
         present = market.calendars.get(name)
         change = "create" if present is None else calendar_change(wanted, present, self._names, market.now_ms)
         if change and not self._has_role(by, "depository", "operator", "venue"):
-            raise BadCell("by", f"{owner} is no depository, operator or venue")
+            raise BadCell("by", f"{owner} is not a depository, operator or venue")
         if change and present is not None and present.owner != by:
-            raise BadCell("by", f"only its keeper {market.name(present.owner)} changes it: {change}")
+            raise BadCell("by", f"only its keeper {market.name(present.owner)} may change it: {change}")
         self._makes[name] = self._add("", Kind.CALENDAR, name, change, wanted, by)
         self._tables[Table.CALENDARS].setdefault(calendar_key(name), replace(NO_CALENDAR, owner=by, name=name).encode())
 
     def _asset(self, key: str, code: object, kind: AssetKind) -> bytes:
         if not isinstance(code, str):
-            raise BadCell(key, "it is missing" if code is None else "it must be a text")
+            raise BadCell(key, "it is missing" if code is None else "it must be a string")
         if (line := self._market.asset(key, code)).kind != kind:
-            raise BadCell(key, f"{code} is no {kind.name.lower()}")
+            raise BadCell(key, f"{code} is not a {kind.name.lower()}")
         return line.asset
 
     async def _keeper(self, asset: bytes) -> bytes:

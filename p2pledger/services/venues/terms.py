@@ -88,7 +88,9 @@ def _terms_of(line: BookLine, names: Names) -> SetBook:
 
 def _with(fields: Mapping[str, Any], **implied: str) -> dict[str, Any]:
     if repeated := sorted(implied.keys() & fields.keys()):
-        raise InvalidInput(f"{repeated[0]} follows from the table's header", hint="Leave it out", code="bad_field")
+        raise InvalidInput(
+            f"{repeated[0]} is already given by the table's header", hint="Leave it out", code="bad_field"
+        )
     return {**fields, **implied}
 
 

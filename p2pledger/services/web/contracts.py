@@ -104,7 +104,7 @@ def _assumed(text: str) -> Observed:
             if not code:
                 raise ValueError("it has no code")
             if code in values:
-                raise ValueError("its code is there twice")
+                raise ValueError("its code is given twice")
             values[code] = number_of(value)
         except ValueError as error:
             raise InvalidInput(f"{part!r}: {error}", hint="Write SHIBOR-3M=0.018", code="bad_assumption") from None

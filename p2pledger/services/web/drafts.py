@@ -176,7 +176,7 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
         given = parse_json(errand.body, make_object=unique_names)
         found = [(line["operation"], dict(line["fields"].items())) for line in given["operations"]]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
-            raise ValueError(f"there are at most {_MOST_OPERATIONS} operations, each named by a text")
+            raise ValueError(f"a draft may have at most {_MOST_OPERATIONS} operations, each named by a string")
         json.dumps(found, ensure_ascii=False).encode()  # JSON can write half of a character, and UTF-8 cannot.
     except (ValueError, TypeError, KeyError, AttributeError) as error:
         hint = 'Write {"operations": [{"operation": "transfer", "fields": {"source": "broker-1", ...}}]}'
@@ -227,7 +227,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
     def signed(look: Look) -> bytes:
         found = _one(errand, look, id)
         if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
-            hint = "Add another by POST /drafts"
+            hint = "Create a new draft with POST /drafts"
             raise InvalidInput("a submission cannot change its draft", hint=hint, code="malformed")
         return found.draft.signed
 

@@ -182,7 +182,9 @@ class Guard:
         is_foreign = origin is not None and not self._reach.is_own_origin(origin, headers, peer)
         site, mode = headers.get("sec-fetch-site", "none"), headers.get("sec-fetch-mode", "")
         if is_foreign or (site not in ("none", "same-origin") and mode != "navigate"):
-            hint = "Use this server's explorer, or a program. A proxy must forward Host with its port"
+            hint = (
+                "Use this server's explorer, or a client other than a browser. A proxy must forward Host with its port"
+            )
             raise Problematic("cross-origin requests are not allowed", hint=hint, code="foreign_origin")
         if self._open > _MOST_OPEN:
             raise Problematic("too many requests are open", hint="Ask again in a second", code="busy")

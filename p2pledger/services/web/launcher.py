@@ -47,7 +47,7 @@ def listening_on(host: str, port: int) -> socket.socket:
     except OSError as error:
         hint = "Choose another port; 0 takes a free one"
         why = error.strerror or str(error)
-        raise InvalidInput(f"{host}:{port} cannot be listened on", why=why, hint=hint, code="no_port") from None
+        raise InvalidInput(f"cannot listen on {host}:{port}", why=why, hint=hint, code="no_port") from None
 
 
 def address_in(directory: Path) -> str:

@@ -155,7 +155,9 @@ class Live:
         for name in given:
             if name not in ("account", "after"):
                 raise InvalidInput(
-                    f"there is no parameter {name[:80]!r}", hint="It has account, after", code="unknown_field"
+                    f"there is no parameter {name[:80]!r}",
+                    hint="The parameters are account and after",
+                    code="unknown_field",
                 )
         after = request.headers.get("last-event-id") or given.get("after", "now")
         who = given.get("account", "")
@@ -174,7 +176,10 @@ class Live:
         if sum(map(len, self._streams.values())) >= MOST_STREAMS:
             most = max(self._streams.values(), key=len)
             if len(most) < len(self._streams.get(client, ())) + 2:
-                hint = f"This address has its share of the {MOST_STREAMS} streams: end one, or ask for pages of events"
+                hint = (
+                    f"This address has used up its share of the {MOST_STREAMS} streams: close one, or read the events "
+                    "in pages"
+                )
                 raise Problematic("too many streams are open", hint=hint, code="busy")
             most.pop().cancel()
         with trio.CancelScope() as scope:
@@ -230,7 +235,7 @@ class Live:
             past.require_state(position.height)
             there = (past.index.block_at(position.height) or b"").hex()
             if not there.startswith(position.block.hex()):
-                what = f"event {position.height}-{position.block.hex()} is not of this chain"
+                what = f"event {position.height}-{position.block.hex()} does not belong to this chain"
                 hint = "Reconnect without Last-Event-ID"
                 raise InvalidInput(
                     what, why=f"block {position.height} is {there[:16]}", hint=hint, code="foreign_cursor"

@@ -149,7 +149,7 @@ class Desk:
         is_full = self._waiting + count > MAX_WAITING + reserve
         if is_full or self._waiting_bytes + size_bytes > MAX_WAITING_BYTES + reserve * _RESERVE_BYTES_EACH:
             hint = "Nothing was submitted. Send the same request again in a second"
-            raise Problematic("too many transactions wait for the node", hint=hint, code="busy")
+            raise Problematic("too many transactions are waiting for the node", hint=hint, code="busy")
         self._waiting, self._waiting_bytes = self._waiting + count, self._waiting_bytes + size_bytes
         try:
             yield

@@ -58,8 +58,12 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
     genesis = errand.desk.genesis
     height = await errand.look(lambda look: height_named(look, block))
     if genesis.engine != "simplex" or not height:
-        why = "the genesis is agreed on" if not height else f"under {genesis.engine} nobody signs it"
-        raise InvalidInput("there is no such proof", why=why, code="wrong_engine")
+        why = (
+            "the genesis block is agreed on, not signed by validators"
+            if not height
+            else f"under {genesis.engine} validators do not sign blocks"
+        )
+        raise InvalidInput("this block has no finality proof", why=why, code="wrong_engine")
     client, headers = await errand.desk.client(), list[bytes]()
     newest = (await client.status()).final_height
     for above in range(height, min(newest, height + _MOST_HEADERS) + 1):

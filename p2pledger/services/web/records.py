@@ -57,7 +57,7 @@ class _NoNames:
     owner_name = called
 
     def decimals(self, asset: bytes) -> int:
-        raise LookupError("an amount without decimals needs a state")
+        raise LookupError("formatting an amount needs a ledger state, to look up the asset's decimals")
 
 
 NO_NAMES: Final[Telling] = _NoNames()

@@ -107,7 +107,9 @@ def feed(
     """The settled trades of all venues, the newest first. ``asset``: an ISIN, with or without its register."""
     cursor = re.fullmatch("([0-9]{1,12})-([0-9]{1,9})", after or f"{look.height}-0")
     if cursor is None:
-        raise InvalidInput(f"{after!r} is not a cursor", hint="Use next of the previous page", code="bad_cursor")
+        raise InvalidInput(
+            f"{after!r} is not a cursor", hint="Use the value of 'next' from the previous page", code="bad_cursor"
+        )
     top, seen = min(int(cursor[1]), look.height), int(cursor[2])
     wanted = {"asset": _assets(look, asset), "venue": venue, "party": party}
     found = trades(look.past, look.reading(top), _before(look, first), newest_first=True, **wanted)

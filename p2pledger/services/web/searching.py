@@ -197,7 +197,7 @@ def instruction_named(look: Look, text: str) -> bytes:
     retired = [] if lines else [(line, at) for line, at in _retired(look, text) if line.reference == text]
     found: list[bytes] = [one.line.id for one in lines] or [line.id for line, at in retired if not at]
     if retired and not found:
-        what = f"instruction {text} has retired, and a later one has its identifier"
+        what = f"instruction {text} was retired from the state, and a later instruction has the same identifier"
         raise InvalidInput(what, hint=f"Ask for the height {retired[0][1]}", code="identifier_used")
     if not found:
         near = " or ".join(line.reference for line in _near_instructions(look, text))

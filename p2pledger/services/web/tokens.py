@@ -70,13 +70,13 @@ def read_token(text: str, *, network_id: bytes, node: str, now_ms: int) -> Token
     """
     token = _verified(text)
     if token.network_id != network_id:
-        why = f"it is for network {token.network_id.hex()}, and this is {network_id.hex()}"
+        why = f"it is for network {token.network_id.hex()}, but this network is {network_id.hex()}"
         raise InvalidInput("the token belongs to another network", why=why, hint=_HINT, code="foreign_token")
     if token.node != node:
-        why = f"it is for {token.node}, and this is {node}"
+        why = f"it is for {token.node}, but this node is {node}"
         raise InvalidInput("the token is for another node", why=why, hint=_HINT, code="foreign_token")
     if not now_ms < token.until_ms <= now_ms + LONGEST_MS:
-        why = f"it is valid until {time_text(token.until_ms)}, and this is {time_text(now_ms)}"
+        why = f"it is valid until {time_text(token.until_ms)}, and the time is now {time_text(now_ms)}"
         is_late = token.until_ms <= now_ms
         what = "the token has expired" if is_late else "the token is valid for more than a day"
         raise InvalidInput(what, why=why, hint=_HINT, code="late_token" if is_late else "bad_token")

@@ -53,7 +53,7 @@ class Turns:
             block, batches = block_at(past, self._height + 1)
             header, wanted = block.header, len(self._turns) + 1
             if header.epoch > wanted:
-                what = f"no finalisation of epoch {wanted} is stored here"
+                what = f"no finality certificate of epoch {wanted} is stored here"
                 raise Problematic(what, hint="Ask another node", code="no_certificate")
             if header.epoch == wanted and (signed := past.finals.certificate(VoteKind.FINALISE, block.id)):
                 self._turns.append(turn_of(self._state, [header], Certificate.decode(signed)))
@@ -61,5 +61,5 @@ class Turns:
             self._height, self._block = block.height, block.id
 
     def _busy(self) -> Problematic:
-        what = f"the validators of past epochs are being proved, so far up to height {self._height:,}"
+        what = f"the proofs of past validator sets are still being built, and have reached height {self._height:,}"
         return Problematic(what, hint="Ask again: the work resumes from there", code="busy")

@@ -259,7 +259,7 @@ def test_a_damaged_book_is_refused() -> None:
     values = decode(data, limit_bytes=len(data), what="book")
     assert isinstance(values, tuple)
     assert isinstance(values[4], tuple)
-    with pytest.raises(PeerFault, match="no slot, or two"):
+    with pytest.raises(PeerFault, match="not both or neither"):
         AddressBook.decode(encode((*values[:4], (values[4][0], values[4][0]))))
 
 

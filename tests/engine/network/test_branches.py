@@ -235,7 +235,7 @@ def test_seats_open_and_close_the_door() -> None:
     seats: set[bytes] = set()
     admission = Admission(genesis_of(), NODE_KEYS[0].public_key, seats.__contains__)
     identity = Identity(PEER, VALIDATOR, "joiner")
-    assert admission.judge(identity) == ("not_a_validator", "this key is not a validator's")
+    assert admission.judge(identity) == ("not_a_validator", "this key does not belong to a validator")
     seats.add(PEER)
     assert admission.judge(identity) is None
     assert not admission.is_open

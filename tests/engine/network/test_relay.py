@@ -257,7 +257,7 @@ def test_an_id_that_was_seen_is_not_spread_again() -> None:
 def test_payloads_out_of_bounds_are_a_bug_of_the_caller() -> None:
     relay = Relay(b"k" * 32, relays=False)
     for data in (b"", bytes(256 * PIECE_BYTES + 1)):
-        with pytest.raises(ValueError, match="a payload of"):
+        with pytest.raises(ValueError, match="a relayed payload must have"):
             relay.publish(0, data, 0)
 
 

@@ -567,7 +567,7 @@ async def test_nobody_there_is_named(mock_clock: MockClock) -> None:
     large = Node(LARGE)
     async with running(large):
         address = large.address
-    with pytest.raises(CannotConnect, match=r"nobody answers \(in 127\.0\.0\.1:\d+\): Connection refused"):
+    with pytest.raises(CannotConnect, match=r"cannot connect to the node \(in 127\.0\.0\.1:\d+\): Connection refused"):
         await connect(address)
 
 

@@ -402,4 +402,4 @@ async def test_an_effect_that_nobody_knows_is_a_bug(mock_clock: MockClock) -> No
     bench = Bench({b"started": [Effect()]}, Disk())
     with pytest.raises(BaseExceptionGroup) as caught:
         await bench.driver.run()
-    assert caught.group_contains(AssertionError, match="nobody obeys")
+    assert caught.group_contains(AssertionError, match="no handler exists for effect")

@@ -338,7 +338,9 @@ def test_pruning_waits_for_the_lowest_hold_and_says_so(tmp_path: Path) -> None:
         folder.mkdir(parents=True)
         place_hold(folder, f"export {folder.name}", height)
     assert prune_directory(config.directory, 15) == 19
-    with pytest.raises(P2PLedgerError, match=r"waits for export b, which has reached height 20.*b/hold\.json") as waits:
+    with pytest.raises(
+        P2PLedgerError, match=r"held back by export b, which has only reached height 20.*b/hold\.json"
+    ) as waits:
         prune_directory(config.directory, 15)
     assert waits.value.code == "pruning_waits"
     release_hold(behind)

@@ -237,7 +237,7 @@ def test_a_validator_votes_from_its_token_and_survives_without_it(device: Device
         (device.home / "pin").write_text("mistyped")
         logins = device.logins
         device.insert()
-        eventually(lambda: "it was not sent again" in health()["sentence"])
+        eventually(lambda: "the PIN was not tried again" in health()["sentence"])
         assert device.logins == logins + 1
         (device.home / "pin").write_text(PIN)
         pay_and_read_at_a()

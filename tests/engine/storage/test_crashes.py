@@ -244,7 +244,7 @@ def test_a_log_that_another_program_reads_is_not_taken_for_emptied(killed: Path)
     with closing(sqlite3.connect(killed / "chain.db", isolation_level=None)) as other:
         other.execute("BEGIN")
         other.execute("SELECT * FROM finals").fetchone()
-        with pytest.raises(StorageFailed, match=r"the log of chain\.db cannot be emptied: another program"):
+        with pytest.raises(StorageFailed, match=r"the write-ahead log of chain\.db cannot be emptied: another process"):
             open_store(killed)
     with open_store(killed) as store:
         assert store.load().height == 7

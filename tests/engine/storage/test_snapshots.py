@@ -124,7 +124,7 @@ def test_a_chunk_that_claims_too_much_is_not_allocated(snapshots: Snapshots) -> 
     data = path.read_bytes()
     place = data.index(b"\0\0\0\3" + sha256(b"abc").digest()[:8])
     path.write_bytes(data[:place] + b"\xff\xff\xff\xff" + data[place + 4 :])
-    assert "claims 4294967295 bytes" in snapshots.newest()[1][0]
+    assert "invalid length of 4294967295 bytes" in snapshots.newest()[1][0]
 
 
 def test_an_unknown_version_and_another_network_are_refused_by_name(snapshots: Snapshots) -> None:
@@ -134,7 +134,7 @@ def test_an_unknown_version_and_another_network_are_refused_by_name(snapshots: S
     path = snapshots.paths()[0]
     form = b"p2plsnap" + bytes([0, 0, 0, 9])
     path.write_bytes(form + sha256(form).digest()[:8] + b"whatever version nine has here")
-    with pytest.raises(UnknownFormat, match=f"{path.stem}.snapshot has format version 9; this program supports 1"):
+    with pytest.raises(UnknownFormat, match=f"{path.stem}.snapshot has format version 9; this release supports 1"):
         snapshots.newest()
 
 

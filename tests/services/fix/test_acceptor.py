@@ -196,7 +196,7 @@ async def test_a_client_that_does_not_read_is_dropped() -> None:
         while session.is_logged_on:
             session.send(Message("B", {58: "x" * 200_000}))
             await trio.sleep(0.005)
-        assert session.close_reason == "the counterparty does not read"
+        assert session.close_reason == "the counterparty is not reading its messages"
 
 
 async def test_the_application_can_hold_messages_back() -> None:

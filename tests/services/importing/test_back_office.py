@@ -68,10 +68,10 @@ CELLS = [
     (renamed("Amount", "Amount (GBp)", "98011") | {"Ccy": "GBp"}, {}),
     ({"Ccy": "gbp"}, {}),
     ({"Ccy": "KWf"}, "currency: KWf may be a minor unit"),
-    ({"Ccy": "GBp", "Price": "9801.1"}, "amount: it is not near quantity times price"),
+    ({"Ccy": "GBp", "Price": "9801.1"}, "amount: it is far from quantity times price"),
     ({"Ccy": "GBp", "Price": "9801.1", "Amount": "98011"}, {}),
     ({"Price": "9801.1", "Price Ccy": "GBp"}, {}),
-    ({"Price": "9801.1", "Price Ccy": "GBX", "Amount": "98011"}, "amount: it is not near quantity times price"),
+    ({"Price": "9801.1", "Price Ccy": "GBX", "Amount": "98011"}, "amount: it is far from quantity times price"),
     ({"Price": "9801.1", "Price Ccy": "GBp", "Amount": "98011", "Ccy": "GBp"}, {}),
     ({"Price": "98.01", "Price Ccy": "GBP", "Amount": "98011", "Ccy": "GBp"}, {}),
     ({"Price": "98.011", "Kurswährung": "USD"}, "price: it is shown in USD, but the currency is GBP"),
@@ -149,7 +149,7 @@ CELLS = [
     ({"Trade Date": "2026-12-28T22:30:00Z"}, "trade_date: 2026-12-28T22:30:00Z in UTC may be on the market's next day"),
     ({"Value Date": "2026-12-29T16:00:00.000Z"}, "settlement_date: 2026-12-29T16:00:00.000Z in UTC may be"),
     (renamed("Trade Date", "Trade Time (UTC)", "2026-12-28 23:10"), "in UTC may be"),
-    ({"Trade Date": "2026-12-28 25:00"}, "is no date"),
+    ({"Trade Date": "2026-12-28 25:00"}, "is not a date"),
     # References
     *(({"Ref": text}, {"reference": "000777"}) for text in ('="000777"', "'000777", "000777_x000D_")),
     *(({"Ref": text}, {"reference": "1777"}) for text in ("1777.0", "1,777", "+1777")),
@@ -170,7 +170,7 @@ def test_a_cell_is_applied_or_refused(tmp_path: Path, changes: dict, expected: d
     [
         ({"Trade Date": "2026-12-27T22:30:00Z"}, {"zone": "Asia/Shanghai"}, {}),
         ({"Value Date": "2026-12-30T00:00:00Z"}, {"zone": "America/New_York"}, {}),
-        ({"Trade Date": "2026-12-28 20:00 CST"}, {"zone": "UTC"}, "CST is not known as one time zone"),
+        ({"Trade Date": "2026-12-28 20:00 CST"}, {"zone": "UTC"}, "CST does not identify a single time zone"),
         ({"Trade Date": "26/12/28"}, {"dates": "ymd"}, {}),
         (SIDES | {"Firm": None}, {"defaults": {"party": "Ann"}}, {}),
         (SIDES | {"Qty": "-10", "Amount": "-980.11"}, {"signed": True}, {}),
@@ -197,7 +197,7 @@ def test_a_mapping_decides(tmp_path: Path, changes: dict, format: dict, expected
         ("colums = 1", "Did you mean columns"),
         ('[columns]\nMenge = "quantiy"', "Did you mean quantity"),
         ("signed = 1", "signed must be true or false"),
-        ('ignore = "Notes"', "a list of texts"),
+        ('ignore = "Notes"', "a list of strings"),
         ('[values]\nparty = "Ann"', r"\[values.party\]"),
         ("[scale]\namount = 250", "scale cannot have 250"),
         ('references = "weekly"', "references cannot have 'weekly'"),
@@ -376,5 +376,5 @@ def test_a_formulas_placeholder_is_no_delivery_free_of_payment(tmp_path: Path) -
 
 def test_dates_that_a_spreadsheet_may_have_swapped_are_refused(tmp_path: Path) -> None:
     book = book_of({"Trade Date": date(2026, 11, 12), "Value Date": "15/12/2026"})  # It was 11/12/2026.
-    expect(saved(book, tmp_path), "trade_date: only the dates that fit both orders have become date cells")
+    expect(saved(book, tmp_path), "trade_date: the spreadsheet converted only the ambiguous dates to date cells")
     expect(saved(book, tmp_path, dates="dmy"), {"trade_date": "2026-11-12", "settlement_date": "2026-12-15"})

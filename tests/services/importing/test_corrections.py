@@ -139,7 +139,7 @@ def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path: Path,
         assert [each[1] for each in places(report)] == ([] if index else [3, 5])
         assert (report.tables["trades"].new, report.trades["pending"], desk.holdings(BO)) == (0, 1, (6, 400))
         late = run(desk, trade("4", quantity=4) + ";cancel").problems[0].cause
-        assert ("The trade has settled" if index else "a later version of the trade may have retired") in late
+        assert ("The trade has settled" if index else "a later version of the trade may have been retired") in late
 
 
 @SCANS

@@ -89,8 +89,8 @@ def test_every_bad_cell_is_named(tmp_path: Path) -> None:
     ]
     found = problems(read(tmp_path, SEMICOLONS + "\n".join(rows)))
     assert [(row, column, cause.split(". ")[0]) for row, column, cause in found] == [
-        (4, "trade_date", "'46054' is no date such as 2026-03-02"),
-        (4, "settlement_date", "'2026-02-30' is no date such as 2026-03-02"),
+        (4, "trade_date", "'46054' is not a date such as 2026-03-02"),
+        (4, "settlement_date", "'2026-02-30' is not a date such as 2026-03-02"),
         (4, "seller", "it is the spreadsheet's error #N/A"),
         (4, "buyer", "it is empty"),
         (4, "quantity", "it is 1.2E+11, rounded by a spreadsheet"),

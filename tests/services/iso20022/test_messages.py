@@ -454,7 +454,7 @@ def test_a_full_queue_refuses_and_drops_nothing(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(inbox, "MOST_OPEN", 1)
     with closing(inbox.Inbox(tmp_path, bytes(8))) as box:
         assert box.receive(b"a", "a.xml") == box.receive(b"a", "again.xml")
-        with pytest.raises(InvalidInput, match="was not taken"):
+        with pytest.raises(InvalidInput, match="was not accepted"):
             box.receive(b"b", "b.xml")
         box.dismiss(1, "")
         assert box.receive(b"b", "b.xml").number == 2

@@ -37,7 +37,7 @@ GOOD = example("2026-03-02").decode()
         ("UTF-8", "nonsense", "not well-formed"),
         ("001.11", "001.06", "sese.023.001.06"),
         ("<Document", '<!DOCTYPE d [<!ENTITY a "b">]><Document', "DOCTYPE"),
-        ("APMT", "FREE", "only then"),
+        ("APMT", "FREE", "absent or 0 otherwise"),
         pytest.param("SELL-1", "<a>" * 20_000 + "</a>" * 20_000, "more than 64 levels deep", id="deep"),
         pytest.param("SELL-1", f'<a xmlns="{"u" * 120_000}">{"<b/>" * 20_000}</a>', "than 256", id="long namespace"),
         pytest.param("SELL-1", f'<p:a xmlns:p="{"u" * 257}"/>', "than 256 characters", id="long prefixed namespace"),
@@ -93,7 +93,9 @@ def test_a_bulk_file_keeps_encoding_inherited_namespaces_and_headers() -> None:
         pytest.param(f"<a>{COPY.replace('CpyDplct', 'MsgDefIdr')}{DOCUMENT}</a>", id="another message's header"),
         pytest.param(f"<!DOCTYPE a><a>{DOCUMENT}{DOCUMENT}</a>", id="doctype"),
         pytest.param(f"<a>{'<Document/>' * 10_001}</a>", id="many messages"),
-        pytest.param(f"<a>{DOCUMENT}{DOCUMENT}{''.join(f'<n{n}/>' for n in range(10_001))}</a>", id="many names"),
+        pytest.param(
+            f"<a>{DOCUMENT}{DOCUMENT}{''.join(f'<n{n}/>' for n in range(10_001))}</a>", id="many distinct XML names"
+        ),
         pytest.param(f"<a {NAMESPACES}>{f'<Document>{PREFIXES}</Document>' * 5_000}</a>", id="copied namespaces"),
         pytest.param(f"<a b='{'x' * 400_000}'>{DOCUMENT}{DOCUMENT}</a>", id="long tag"),
     ],

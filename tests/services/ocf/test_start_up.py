@@ -188,7 +188,7 @@ REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_p
         ("than has been cancelled", [RESTRICTED, returned("R", 1)]),
         ("eight decimals", [{**OPTION, "exercise_price": yuan("0.123456789")}]),
         ("no exercise_price", [{**OPTION, "compensation_type": "RSU"}]),
-        ("none of its plan", [PREFERRED]),
+        ("does not belong to its plan", [PREFERRED]),
         (
             "no start or event lunch",
             [OPTION, transaction("VESTING_EVENT", "2024-09-01", "G", vesting_condition_id="lunch")],
@@ -203,13 +203,13 @@ REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_p
             "none for TERMINATION_INVOLUNTARY_DEATH",
             [*GRANTED, leaves("2025-10-15", status="TERMINATION_INVOLUNTARY_DEATH")],
         ),
-        ("S is ended twice", [SAFE, CONVERTED, transaction("CONVERTIBLE_RETRACTION", "2024-10-01", "S")]),
+        ("S is ended by two transactions", [SAFE, CONVERTED, transaction("CONVERTIBLE_RETRACTION", "2024-10-01", "S")]),
         ("successor names X", [SAFE, {**CONVERTED, "resulting_security_ids": ["X"]}]),
         (
             "S has 100 CNY, but 40 CNY",
             [SAFE, transaction("CONVERTIBLE_CANCELLATION", "2024-09-01", "S", amount=yuan("40"))],
         ),
-        ("of another kind", [SAFE, transaction("WARRANT_EXERCISE", "2024-09-01", "S")]),
+        ("of the wrong kind", [SAFE, transaction("WARRANT_EXERCISE", "2024-09-01", "S")]),
         (
             "W has expired",
             [

@@ -22,5 +22,5 @@ def test_a_restart_within_an_epoch_names_the_new_validators():
 def test_a_network_that_cannot_refuse_a_trade_is_not_described():
     network = Survivors.founded(rules=4)
     network.trade(0)
-    with pytest.raises(InvalidInput, match="no trades across ledgers"):
+    with pytest.raises(InvalidInput, match="does not support trades across ledgers"):
         Description.decode(network.proof(0, 1))

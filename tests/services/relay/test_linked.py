@@ -154,7 +154,7 @@ async def test_nobody_earmarks_over_a_link_with_other_validators_or_too_short_a_
             await earmark()
         await pair.clusters["cash"].fast_forward("2d")
         await renew(replace(link, trust_period_s=86_400))
-        with pytest.raises(InvalidInput, match="the link of cash to securities has a trust period that is shorter"):
+        with pytest.raises(InvalidInput, match="the link of cash to securities has a trust period shorter"):
             await earmark()
         await renew(link)
         (await earmark()).check()
@@ -315,7 +315,7 @@ def test_two_clusters_link_and_trade_by_commands(tmp_path: Path, monkeypatch):
             ([legs[0], "b: broker-2 pays"], "is not a leg"),
             ([legs[0], legs[1].replace("b:", "c:")], "no ledger 'c'"),
             ([legs[0], legs[1].replace("5012.50", "5012.505")], "decimal"),
-            ([legs[0], legs[1].replace("5012.50", "0")], "moves nothing"),
+            ([legs[0], legs[1].replace("5012.50", "0")], "has an amount of zero"),
             ([*legs, "--deadline", "31d"], "30 days"),
         ):
             result = CliRunner().invoke(app, ["link", "terms", "x", *wrong, "-da", "-db"], catch_exceptions=False)

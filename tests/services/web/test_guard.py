@@ -121,7 +121,7 @@ def test_nobody_else_says_where_it_is(web: Web) -> None:
 def test_a_port_that_is_taken_is_named(cluster: Cluster) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        named = pytest.raises(InvalidInput, match=f"127.0.0.1:{port} cannot be listened on")
+        named = pytest.raises(InvalidInput, match=f"cannot listen on 127.0.0.1:{port}")
         with named, served(folder_of(cluster.directory), port=port):
             pass
 

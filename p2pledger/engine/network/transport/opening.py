@@ -174,4 +174,4 @@ async def connect(address: Address) -> trio.SocketStream:
         why = f"no answer within {CONNECT_TIMEOUT_S:g} s"
     except OSError as error:
         why = _system_reason(error)
-    raise CannotConnect("nobody answers", where=f"{host}:{port}", why=why, hint="Is the node running?")
+    raise CannotConnect("cannot connect to the node", where=f"{host}:{port}", why=why, hint="Is the node running?")

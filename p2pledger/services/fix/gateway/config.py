@@ -31,7 +31,13 @@ _MIB: Final = 2**20
 _MAX_QUOTA_MIB: Final = 2**30
 _REQUEST_QUOTA_MIB: Final = 4_096
 _PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
-_KINDS: Final = {str: "a text in quotes", int: "a whole number", bool: "true or false", list: "a list", dict: "a table"}
+_KINDS: Final = {
+    str: "a string in quotes",
+    int: "a whole number",
+    bool: "true or false",
+    list: "a list",
+    dict: "a table",
+}
 _T = TypeVar("_T")
 
 
@@ -287,7 +293,9 @@ def _session(
     ignored = frozenset(table.items("ignored_tags", int))
     cancels, reuses = table.get("cancel_on_disconnect", bool, False), table.get("reuse_order_ids", bool, False)
     if (cancels or reuses) and Right.ORDERS not in rights:
-        table.refuse(f"{'cancel_on_disconnect' if cancels else 'reuse_order_ids'} needs the right orders")
+        table.refuse(
+            f'{"cancel_on_disconnect" if cancels else "reuse_order_ids"} needs "orders" in the session\'s rights'
+        )
     orders = cancels, reuses, _time_zone(table, is_needed=reuses)
     return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota, *orders)
 

@@ -24,7 +24,7 @@ from p2pledger.services.fix.gateway.config import SessionConfig
 def hash_password(password: str) -> str:
     """Return the value of ``password_hash``. Raises InvalidInput ``bad_password``."""
     if not re.fullmatch("[ -~]{8,128}", password):
-        raise InvalidInput("a FIX password has 8 to 128 printable ASCII characters", code="bad_password")
+        raise InvalidInput("a FIX password must have 8 to 128 printable ASCII characters", code="bad_password")
     return argon2id.str(password.encode()).decode()
 
 

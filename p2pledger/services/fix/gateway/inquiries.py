@@ -65,7 +65,7 @@ class Inquiries:
             else:
                 require_supported(message)
             if self._bytes >= MAX_WAITING_BYTES:
-                raise Refusal(Cause.LIMIT, "too many requests of this session wait for their answers")
+                raise Refusal(Cause.LIMIT, "too many requests of this session are waiting for answers")
         except (Refusal, Reject) as error:
             session.send(_refusal(message, refusal_of(error)))
             return

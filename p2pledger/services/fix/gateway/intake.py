@@ -218,7 +218,9 @@ class Intake(Application):
             raise Refusal(Cause.UNKNOWN_RECORD, f"this session has no order with this {named(tag)}")
         order = self._records.order(found.chain)
         if order_id not in ("", NO_ORDER_ID, order.order_id):
-            raise Refusal(Cause.UNKNOWN_RECORD, f"{named(Tag.OrderID)} is not that of this {named(tag)}")
+            raise Refusal(
+                Cause.UNKNOWN_RECORD, f"{named(Tag.OrderID)} does not belong to the order with this {named(tag)}"
+            )
         return order
 
     def _unknown_order(self, session: str, message: Message) -> Order:

@@ -87,7 +87,7 @@ class Market:
         if market.is_venue:
             market._venue = market.party
         elif any(ALL in each.accounts for each in config.sessions):
-            raise BadConfiguration(f'only a venue\'s sessions have the account "{ALL}"', hint="List the accounts")
+            raise BadConfiguration(f'only a venue\'s sessions may use the account "{ALL}"', hint="List the accounts")
         else:
             trading = (each for each in config.sessions if each.signs)
             signers += {market.accounts[name] for each in trading for name in each.accounts.values()}
@@ -228,7 +228,9 @@ class Market:
                     is_default = text == self._config.mic or (self.is_venue and text == self._config.comp_id)
                     venues.add(self._venue if is_default and self._venue else await self.any_account(text))
                 except Refusal:
-                    raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} is no venue on the ledger") from None
+                    raise Refusal(
+                        Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} is not a venue on the ledger"
+                    ) from None
                 if len(venues) > 1 or (self.is_venue and self.party not in venues):
                     raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} = {text[:64]} names another venue")
         if not venues and not self._venue:

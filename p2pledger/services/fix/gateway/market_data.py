@@ -195,7 +195,7 @@ class MarketData:
                 raise Refusal(Cause.UNKNOWN_RECORD, f"no subscription has this {named(Tag.MDReqID)}")
             return
         if key in self._watches:
-            raise Refusal(Cause.DUPLICATE, f"a subscription has this {named(Tag.MDReqID)}")
+            raise Refusal(Cause.DUPLICATE, f"another subscription already has this {named(Tag.MDReqID)}")
         if kind == _SUBSCRIBE and Tag.MDUpdateType not in request:
             raise Refusal(Cause.OTHER, f"a subscription needs {named(Tag.MDUpdateType)}", Tag.MDUpdateType)
         if not 0 <= (depth := request.integer(Tag.MarketDepth)) <= MAX_LEVELS:
@@ -205,7 +205,10 @@ class MarketData:
         if not (instruments := request.group(Tag.NoRelatedSym)) or not types:
             raise Refusal(Cause.OTHER, f"{named(Tag.NoRelatedSym)} or {named(Tag.NoMDEntryTypes)} is empty")
         if len(instruments) + (len(self._of(session)) if kind == _SUBSCRIBE else 0) > MAX_BOOKS:
-            raise Refusal(Cause.LIMIT, f"a request, or all subscriptions of a session, have at most {MAX_BOOKS} books")
+            raise Refusal(
+                Cause.LIMIT,
+                f"a request, and all subscriptions of a session together, may cover at most {MAX_BOOKS} books",
+            )
         market.begin_round()
         lines = {line.book: line for line in [await market.patiently(partial(market.book, x)) for x in instruments]}
         kept = Message("V", {tag: request.get(tag) for tag in (Tag.MDReqID, Tag.MDUpdateType)}, request.header)
@@ -328,7 +331,9 @@ async def _tapes(market: Market, watches: Iterable[_Watch], views: _Views) -> _T
                         tapes[book, since] = [line for line in lines if line.height <= height]
                         break
                 else:
-                    tapes[book, since] = Refusal(Cause.LIMIT, f"over {_MAX_TRADES} trades are unsent")
+                    tapes[book, since] = Refusal(
+                        Cause.LIMIT, f"the subscriber fell behind by more than {_MAX_TRADES} trades"
+                    )
 
     try:
         if wanted:

@@ -97,7 +97,9 @@ def _time_in_force(message: Message) -> TimeInForce:
     if message[Tag.OrdType] != MARKET:
         return time_in_force
     if time_in_force is TimeInForce.GTC:
-        raise Refusal(Cause.UNSUPPORTED, f"a market order does not rest: {named(Tag.TimeInForce)} must be 0, 3 or 4")
+        raise Refusal(
+            Cause.UNSUPPORTED, f"a market order cannot rest in the book: {named(Tag.TimeInForce)} must be 0, 3 or 4"
+        )
     return TimeInForce.FOK if time_in_force is TimeInForce.FOK else TimeInForce.IOC
 
 

@@ -65,7 +65,7 @@ def check_trade(report: Message) -> None:
         required(report, Tag.TradeReportRefID)
         return
     if Tag.TradeReportRefID in report or report.get(Tag.ExecType) in ("4", "H"):
-        what = f"{named(Tag.TradeReportRefID)} or {named(Tag.ExecType)} is that of a cancellation"
+        what = f"{named(Tag.TradeReportRefID)} or {named(Tag.ExecType)} marks the report as a cancellation"
         raise Refusal(Cause.UNSUPPORTED, f"{what}, which needs {named(Tag.TradeReportTransType)} = 1")
     positive(report, Tag.LastQty, Cause.QUANTITY)
     _agreed(report, Tag.LastQty)
@@ -75,7 +75,9 @@ def check_trade(report: Message) -> None:
     if not sides or len(set(sides)) != len(sides):
         raise Refusal(Cause.OTHER, f"{named(Tag.NoSides)} must have one side, or a buyer and a seller")
     if Tag.SettlDate not in report and report.get(Tag.SettlType) not in _BUSINESS_DAYS:
-        raise Refusal(Cause.OTHER, f"{named(Tag.SettlDate)} is missing, and {named(Tag.SettlType)} names no day")
+        raise Refusal(
+            Cause.OTHER, f"{named(Tag.SettlDate)} is missing, and {named(Tag.SettlType)} does not determine a date"
+        )
     if len(report.get(Tag.TrdMatchID).encode()) > _MAX_REFERENCE_BYTES:
         raise Refusal(Cause.OTHER, f"{named(Tag.TrdMatchID)} has more than {_MAX_REFERENCE_BYTES} bytes")
 
@@ -90,7 +92,7 @@ def _agreed(message: Message, *wanted: Tag) -> Fields:
                 found.decimal(tag) != Fields({given: text}).decimal(given) if is_number else found[tag] != text
             ):
                 names = " or ".join(named(each) for each, same in [(tag, tag), *_SAME_AS.items()] if same == tag)
-                raise Refusal(Cause.MISMATCH, f"{names} has two values")
+                raise Refusal(Cause.MISMATCH, f"{names} is given with two different values")
             found[tag] = text
     return found
 
@@ -197,13 +199,16 @@ def check_allocation(message: Message) -> str:
         required(each, Tag.AllocAccount)
         for tag in (Tag.AllocPrice, Tag.AllocAvgPx):
             if tag in each and each.decimal(tag) != positive(message, Tag.AvgPx, Cause.PRICE):
-                raise Refusal(Cause.PRICE, f"{named(tag)} differs from {named(Tag.AvgPx)}: all get the block's price")
+                raise Refusal(
+                    Cause.PRICE,
+                    f"{named(tag)} differs from {named(Tag.AvgPx)}: every allocation gets the block's price",
+                )
     trades = [each.get(Tag.ExecID) or each.get(Tag.TradeID) for each in message.group(Tag.NoExecs)]
     if not trades or any(re.fullmatch(r"[0-9]+E[0-9]+", each) for each in trades):
-        what = f"name a captured trade in {named(Tag.NoExecs)}: the fills of orders have settled"
+        what = f"name a captured trade in {named(Tag.NoExecs)}: fills of orders have already settled"
         raise Refusal(Cause.UNKNOWN_RECORD, f"{what}, and cannot be allocated")
     if len(trades) > 1:
-        raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.NoExecs)} must be 1: each trade is allocated by itself")
+        raise Refusal(Cause.UNSUPPORTED, f"{named(Tag.NoExecs)} must be 1: each trade is allocated separately")
     return trades[0]
 
 

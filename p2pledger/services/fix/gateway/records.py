@@ -82,7 +82,7 @@ class Records:
         self._db.execute("INSERT OR IGNORE INTO gateway_tenants VALUES (?, ?, ?)", (self._tenant, network, account))
         found = self._db.execute("SELECT network, account FROM gateway_tenants WHERE tenant = ?", (self._tenant,))
         if found.fetchone() != (network, account):
-            what = f"the store knows {self._tenant} in another network, or as another party"
+            what = f"the store has tenant {self._tenant} recorded for another network or another party"
             raise WrongStore(what, hint="Give it a new comp_id, or use a new store")
 
     def is_claimed(self) -> bool:

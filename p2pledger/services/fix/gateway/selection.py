@@ -46,7 +46,10 @@ def check_selection(message: Message, session: SessionConfig) -> None:
     require_supported(message)
     tag = Tag.MassCancelRequestType if message.type == "q" else Tag.MassStatusReqType
     if (message[tag] == _OF_A_SECURITY) != any((symbol_of(message), isin_of(message))):
-        what = f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} goes with {named(tag)} = 1, and with no other"
+        what = (
+            f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is required with {named(tag)} = 1, and not allowed with "
+            "other values"
+        )
         raise Refusal(Cause.INSTRUMENT, what)
     for target in message.group(Tag.NoTargetPartyIDs):
         required(target, Tag.TargetPartyRole)

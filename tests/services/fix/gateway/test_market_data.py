@@ -202,7 +202,7 @@ async def test_a_slow_client_that_misses_too_many_trades_ends_no_other_subscript
         slow_ones.clear()
         while (last := await slow.next()).type == "X":
             pass
-        assert (last.type, "trades are unsent" in last[Tag.Text]) == ("Y", True)
+        assert (last.type, "the subscriber fell behind" in last[Tag.Text]) == ("Y", True)
         monkeypatch.setattr(Client, "book", read_book)
         await site.enter("broker-1", "buy", 1, "9")
         while ("0", "9.00") not in screen.levels:

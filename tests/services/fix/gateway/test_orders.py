@@ -104,7 +104,7 @@ async def test_whatever_the_ledger_cannot_honour_is_refused_by_name(site, versio
         ({"TimeInForce": 2}, 11, "TimeInForce (59) = 2"),
         ({"TimeInForce": 6}, 11, "ExpireTime (126)"),
         ({"ExpireDate": "20991231"}, 11, "ExpireDate (432)"),
-        ({"OrdType": 1, "TimeInForce": 1}, 11, "a market order does not rest"),
+        ({"OrdType": 1, "TimeInForce": 1}, 11, "a market order cannot rest"),
         ({"SettlType": 3}, 11, "SettlType (63)"),
         ({"Currency": "USD"}, 11, "Currency (15) = USD"),
         ({"PriceType": 1}, 11, "PriceType (423)"),

@@ -60,7 +60,7 @@ async def test_a_venue_reports_a_trade(site, version):
             ((BUYER, SELLER), {"Symbol": "NOPE"}, 2, "NOPE"),
             ((BUYER, SELLER), {"LastPx": "10.00001"}, 99, "GrossTradeAmt (381)"),
             ((BUYER | {"NetMoney": 1030}, SELLER), {}, 99, "is not quantity times price"),
-            ((BUYER | {"NetMoney": 1025}, SELLER | {"NetMoney": 1}), {}, 99, "two values"),
+            ((BUYER | {"NetMoney": 1025}, SELLER | {"NetMoney": 1}), {}, 99, "two different values"),
             ((BUYER | {"SettlCurrAmt": 1030}, SELLER), {}, 99, "is not quantity times price"),
             ((BUYER | {"AccruedInterestRate": "0.02"}, SELLER), {}, 99, "needs AccruedInterestAmt (159)"),
             ((BUYER, SELLER), {"CopyMsgIndicator": "Y"}, 4, "CopyMsgIndicator (797)"),
@@ -72,7 +72,14 @@ async def test_a_venue_reports_a_trade(site, version):
                 cases.append(((BUYER, SELLER), {name: None}, 99, f"{name} ({Tag[name]:d}) is missing"))
             cases.append(((), {}, 99, "NoSides (552)"))
             for name, value in ("SideLastQty", 60), ("SideCurrency", "USD"):
-                cases.append(((BUYER | {name: value}, SELLER), {}, 99, f"{name} ({Tag[name]:d}) has two values"))
+                cases.append(
+                    (
+                        (BUYER | {name: value}, SELLER),
+                        {},
+                        99,
+                        f"{name} ({Tag[name]:d}) is given with two different values",
+                    )
+                )
             back.trade(None, BUYER, SELLER)
             await back.expect("j", "TradeReportID (571)", BusinessRejectReason=5)
         for number, (sides, fields, reason, text) in enumerate(cases):
@@ -126,7 +133,7 @@ async def test_two_brokers_match_a_trade_and_one_allocates_it(site, version):
             ("T", shares, {"NoAllocs": [{"AllocAccount": "FUND1", "AllocPrice": 9, "AllocQty": 100}]}, 2, "AllocPrice"),
             ("T", shares, {"NoExecs": [{"LastQty": 1, "ExecID": "T"}] * 2}, 7, "NoExecs (124) must be 1"),
             ("T", {}, {"NoAllocs": parts("615.01", "409.99")}, 2, "AllocNetMoney (154)"),
-            ("12E3", shares, {}, 10, "the fills of orders have settled"),
+            ("12E3", shares, {}, 10, "fills of orders have already settled"),
             ("never", shares, {}, 10, "no trade never"),
             ("0" * 64, shares, {}, 10, "no instruction"),
         ]

@@ -11,9 +11,9 @@ export class Fields {
   constructor(values, what, count, version = null) {
     this.#what = what;
     this.#values = values;
-    if (!Array.isArray(values)) throw new Refused("malformed", `${what} is no array`);
+    if (!Array.isArray(values)) throw new Refused("malformed", `${what} is not an array`);
     if (version !== null && this.integer() !== version) {
-      throw new Refused("unknown_version", `${what} is of another version than ${version}`);
+      throw new Refused("unknown_version", `${what} does not have version ${version}`);
     }
     if (values.length !== count) throw new Refused("malformed", `${what} has ${values.length} fields, not ${count}`);
   }
@@ -25,7 +25,7 @@ export class Fields {
 
   #next(kind, fits) {
     const value = this.#values[this.#at++];
-    if (!fits(value)) throw new Refused("malformed", `field ${this.#at} of ${this.#what} is no ${kind}`);
+    if (!fits(value)) throw new Refused("malformed", `field ${this.#at} of ${this.#what} is not a valid ${kind}`);
     return value;
   }
 

@@ -31,7 +31,7 @@ export function checkFinality(data, genesisHash) {
   for (const turn of fields.array()) sets.push(nextSet(new Fields(turn, "turn", 3), genesis, sets));
   const headers = chainOf(fields.blobs(), genesis, sets);
   const [header, certified] = [headers[0], headers.at(-1)];
-  if (isClosing(header, genesis)) throw new Refused("closing_block", "a closing block is no part of the chain");
+  if (isClosing(header, genesis)) throw new Refused("closing_block", "a closing block is not part of the chain");
   const signers = signersOf(fields.bytes(), certified, genesis, sets);
   return { network: genesis.name, header, signers, validators: validatorsOf(certified, genesis, sets) };
 }
@@ -75,7 +75,7 @@ function restarted(genesis, fields) {
 /** Decoded values that `encode` can write again. */
 function plain(values) {
   if (values.some((value) => value === null || typeof value === "boolean" || Array.isArray(value))) {
-    throw new Refused("malformed", "a header has a field of another type");
+    throw new Refused("malformed", "a header has a field of the wrong type");
   }
   return values;
 }
@@ -120,7 +120,7 @@ function nextSet(turn, genesis, sets) {
   const headers = chainOf(encoded, genesis, sets);
   const certified = headers.at(-1);
   if (headers[0].epoch !== before || certified.epoch !== before) {
-    throw new Refused("wrong_epoch", `the validators of epoch ${before + 1n} are not shown by epoch ${before}`);
+    throw new Refused("wrong_epoch", `the validators of epoch ${before + 1n} are not proved by epoch ${before}`);
   }
   signersOf(certificate, certified, genesis, sets);
   const key = new Uint8Array(8);
@@ -152,25 +152,25 @@ function headerOf(data) {
 /** Headers of this network, each the child of the one before, each in the epoch that its height says. */
 function chainOf(encoded, genesis, sets) {
   const headers = encoded.map(headerOf);
-  if (!headers.length) throw new Refused("broken_chain", "there is no header");
+  if (!headers.length) throw new Refused("broken_chain", "the finality proof contains no block header");
   headers.forEach((header, place) => {
     const { epoch, height } = header;
     const below = headers[place - 1];
     const refuse = (code, why) => {
       throw new Refused(code, `the header of height ${height} ${why}`);
     };
-    if (!equal(header.networkId, genesis.networkId)) refuse("wrong_network", "is of another network");
-    if (below && !isChild(header, below)) refuse("broken_chain", "is no child of the one below");
+    if (!equal(header.networkId, genesis.networkId)) refuse("wrong_network", "belongs to another network");
+    if (below && !isChild(header, below)) refuse("broken_chain", "is not a child of the previous header");
     if (!isClosing(header, genesis) && genesis.restarts.some((restart) => isAbandoned(header, restart))) {
-      refuse("abandoned_block", "was given up by a restart");
+      refuse("abandoned_block", "was abandoned by a network restart");
     }
-    if (epoch >= sets.length) refuse("wrong_epoch", `is of epoch ${epoch}, whose validators nothing shows`);
+    if (epoch >= sets.length) refuse("wrong_epoch", `lacks the validator-set proof for epoch ${epoch}`);
     // Closing blocks stand above the last height of their epoch; the first block of an epoch stands on that height.
     const first = epoch * genesis.epochBlocks + 1n;
     const follows = !below || below.epoch === epoch;
-    if (height < first || !(follows || height === first)) refuse("wrong_epoch", `is not of epoch ${epoch}`);
+    if (height < first || !(follows || height === first)) refuse("wrong_epoch", `is not in epoch ${epoch}`);
     const { hash } = validatorsOf(header, genesis, sets);
-    if (!equal(header.validatorsHash, hash)) refuse("wrong_validators", "names other validators");
+    if (!equal(header.validatorsHash, hash)) refuse("wrong_validators", "names the wrong validator set");
   });
   return headers;
 }
@@ -185,18 +185,18 @@ function signersOf(data, header, genesis, sets) {
   });
   if (kind !== FINALISE) throw new Refused("not_final", "the certificate does not say that the block is final");
   if (!equal(block, header.id)) throw new Refused("other_block", "the certificate names another block");
-  if (epoch !== header.epoch) throw new Refused("wrong_epoch", "the certificate is of another epoch");
-  if (view !== header.view) throw new Refused("wrong_view", "the certificate is of another view");
+  if (epoch !== header.epoch) throw new Refused("wrong_epoch", "the certificate and its block have different epochs");
+  if (view !== header.view) throw new Refused("wrong_view", "the certificate and its block have different views");
   if (votes.some((vote, place) => place && vote.signer <= votes[place - 1].signer)) {
     throw new Refused("duplicate_signer", "the signers of the certificate are not in order");
   }
   const seats = validatorsOf(header, genesis, sets);
-  if (votes.some((vote) => vote.signer >= seats.length)) throw new Refused("unknown_signer", "a signer has no seat");
+  if (votes.some((vote) => vote.signer >= seats.length)) throw new Refused("unknown_signer", "a signer is unknown");
   const signers = votes.map((vote) => seats[vote.signer]);
   const weightOf = (some) => some.reduce((sum, seat) => sum + seat.weight, 0n);
   const quorum = (2n * weightOf(seats)) / 3n + 1n;
   if (weightOf(signers) < quorum) {
-    throw new Refused("too_few_signers", `the signers weigh ${weightOf(signers)}, and a quorum ${quorum}`);
+    throw new Refused("too_few_signers", `the signers have weight ${weightOf(signers)}, but a quorum needs ${quorum}`);
   }
   const message = join(ascii("p2pl.vo1"), encode([genesis.networkId, epoch, view, kind, block]));
   signers.forEach((seat, place) => {

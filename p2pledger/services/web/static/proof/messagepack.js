@@ -38,7 +38,7 @@ export function decode(data, what) {
       return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes(length));
     } catch (error) {
       if (error instanceof Refused) throw error;
-      return refuse("a text is not UTF-8");
+      return refuse("a string is not UTF-8");
     }
   }
 
@@ -74,7 +74,7 @@ export function decode(data, what) {
   }
 
   const whole = value(0);
-  if (at < data.length) refuse("bytes stand behind it");
+  if (at < data.length) refuse("extra bytes follow it");
   return whole;
 }
 

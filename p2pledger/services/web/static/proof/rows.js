@@ -36,7 +36,7 @@ export function provedRow(root, data, table, key) {
     throw new Refused("bad_proof", "the proof does not lead to the state root");
   }
   if (provedTable !== BigInt(table) || !equal(provedKey, key)) {
-    throw new Refused("wrong_row", "a row is proved in the place of another one");
+    throw new Refused("wrong_row", "the proof shows a different row than the one required");
   }
   return leaf && equal(leaf.key, key) ? leaf.row : null;
 }
