@@ -83,6 +83,15 @@ async def test_messages_cross_nodes_that_do_not_subscribe():
 
 
 @on_both_loops
+async def test_a_python_built_against_old_kernel_headers_publishes(monkeypatch):
+    monkeypatch.delattr(socket, "TCP_NOTSENT_LOWAT", raising=False)
+    async with chain(2) as (first, second):
+        news = second.subscribe("news")
+        await first.publish("news", b"hello")
+        assert (await news.receive()).data == b"hello"
+
+
+@on_both_loops
 async def test_every_node_of_a_mesh_with_cycles_gets_each_message_once():
     async with chain(5) as nodes:
         for one, other in (0, 4), (1, 3):

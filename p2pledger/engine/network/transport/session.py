@@ -164,8 +164,10 @@ class Session:
 
     def limit_unsent(self, size_bytes: int) -> None:
         """Limit the kernel's buffer of unsent bytes, so that the queue reflects a slow peer's progress."""
+        # 25 is Linux's number. A Python built against old headers, such as conda-forge's, lacks the name.
+        option = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
         with suppress(OSError):  # The connection has ended already.
-            self._stream.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
+            self._stream.socket.setsockopt(socket.IPPROTO_TCP, option, size_bytes)
 
     def shape(self, link: Link | None) -> None:
         """Send future frames over a modelled link, or over none. Frames in flight are not affected."""
