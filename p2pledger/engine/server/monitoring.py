@@ -6,6 +6,7 @@ the status on to systemd. Nothing is computed until somebody asks.
 
 from __future__ import annotations
 
+import logging
 import resource
 import time
 from collections import Counter
@@ -21,6 +22,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 
 _LEDGER_WITHIN_S: Final = 2.5
 _CHECK_WITHIN_S: Final = 3.0
+_FAULTY: Final = frozenset({"blocked", "degraded"})
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
@@ -120,6 +122,7 @@ class Probe:
         self._check: Callable[[], Awaitable[Status]] | None = None
         self._measure: Callable[[Metrics], None] = lambda metrics: None
         self._is_stopping = False
+        self._last_state = "starting"
 
     def watch(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
         """Set the functions for status and metrics.
@@ -133,6 +136,14 @@ class Probe:
         self._is_stopping = True
 
     async def status(self) -> Status:
+        """Return the status. Log the beginning and the end of a fault, so that a past outage leaves a trace."""
+        status = await self._find_status()
+        if status.state != self._last_state and _FAULTY & {status.state, self._last_state}:
+            logging.getLogger("p2pledger").warning("%s is %s: %s", self.name, status.state, status.sentence)
+        self._last_state = status.state
+        return status
+
+    async def _find_status(self) -> Status:
         if self._is_stopping:
             return Status("stopping", "it finishes its work")
         if self._check is None:

@@ -71,7 +71,10 @@ def test_the_endpoints_follow_the_status(port: int, capsys: pytest.CaptureFixtur
         (200, 200, 503, "degraded"),
         (200, 200, 200, "serving"),
     ]
-    assert " ERROR the status could not be determined" in capsys.readouterr().err
+    log = capsys.readouterr().err
+    assert " ERROR the status could not be determined" in log
+    changes = [line.partition(" WARNING sample is ")[2] for line in log.splitlines() if " WARNING " in line]
+    assert changes == ["blocked: no node", "degraded: a link has lapsed", "serving: it does its work"]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
