@@ -151,6 +151,8 @@ class Dispersal:
         self._assemblies: dict[bytes, _Assembly] = {}
         self._early: dict[bytes, dict[tuple[bytes, int], bytes]] = {}
         self._dropped = 0
+        self.batches_sent = 0
+        """New batches that this node has sent in pieces."""
         self.due_ms: int | None = None
 
     def speaks(self, session: PeerSession) -> bool:
@@ -198,6 +200,7 @@ class Dispersal:
         if len(self._sent) >= _MAX_SENT:
             del self._sent[next(iter(self._sent))]
         self._sent[identifier] = _Sent(head, relays, host.now_ms)
+        self.batches_sent += is_new
         # The relays come first, since their pieces have the longer way.
         host.put(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
         for index, relay in enumerate(relays):

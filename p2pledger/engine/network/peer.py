@@ -253,6 +253,10 @@ class Peer:
         return self.node.final_height
 
     @property
+    def batches_in_pieces(self) -> int:
+        return self._dispersal.batches_sent
+
+    @property
     def at_rest(self) -> bool:
         """Whether everything that the node knows of is final."""
         return self.node.at_rest

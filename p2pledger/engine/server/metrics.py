@@ -51,6 +51,7 @@ class Sample:
     index_height: int | None = None
     export_height: int | None = None
     row_names: Mapping[tuple[Table, int], str] = field(default_factory=dict)
+    batches_in_pieces: int = 0
 
 
 def exposition(sample: Sample) -> str:
@@ -117,6 +118,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
     add("sessions", "Open sessions.", sessions)
     add("mempool_bytes", "Transactions that are in no batch yet.", status.mempool_bytes)
     add("held_batches", "Batches that are not final yet.", status.held_batches)
+    add("batches_in_pieces_total", "Own batches sent in pieces through other validators.", sample.batches_in_pieces)
     add("transactions_total", "Transactions that became final.", status.transactions_final)
     add("reorganisations_total", "Changes to another branch.", status.forks)
     add("dropped_batches_total", "Batches dropped because a lane was full.", status.batches_dropped)

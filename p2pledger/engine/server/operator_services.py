@@ -129,6 +129,7 @@ class Attendant:
             index_height=self._index_height,
             export_height=self._export_height,
             row_names=node.application.row_names,
+            batches_in_pieces=self._peer.batches_in_pieces,
         )
         add_sample(metrics, sample)
 

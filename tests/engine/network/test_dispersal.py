@@ -105,6 +105,8 @@ def test_the_validators_share_the_load_of_one_maker():
         sent[sender] += len(payload)
     assert max(sent.values()) < 2 * sum(map(len, transfers))
     assert relays_in(overheard) == set(range(1, 10))
+    heads = {head.digest for _, _, head in traffic(overheard, BatchHead)}
+    assert [peer.batches_in_pieces for peer in network.peers] == [len(heads)] + 9 * [0]
     assert not traffic(overheard, BatchMessage | WantBatches | WantPieces)
     assert len(network.roots()) == 1
     network.run(2 * PATIENCE_MS)
