@@ -27,7 +27,8 @@ def folder_of(directory: Path, node: str = "") -> Path:
         hint = "Set index to true in the node's config.json, and start it again"
         if not folders:
             hint = "A client has no node, and this command reads a node's files. Run it on a node with an index"
-    raise InvalidInput(what, where=str(directory), hint=hint, code="no_index")
+    why = "" if directory.is_dir() else "there is no such directory"
+    raise InvalidInput(what, where=str(directory), why=why, hint=hint, code="no_index")
 
 
 def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:

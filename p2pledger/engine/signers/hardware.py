@@ -18,7 +18,7 @@ _DRIVER: Final = Path(__file__).absolute().with_name("pkcs11_driver.py")
 _MAX_LABEL_BYTES: Final = 255
 _PIN_HINT: Final = "Correct the PIN. To try the same one again, run: p2pledger keys check FILE"
 _FAILURES: Final = {
-    "no_module": ("the PKCS#11 module cannot be loaded", "Give the path of the vendor's library, and configure it"),
+    "no_module": ("the PKCS#11 module does not start", "Check the library's path, its configuration and the device"),
     "no_token": ("no token has the label {token!r}", "Check the label, and that the device is connected"),
     "ambiguous_token": ("the token label {token!r} is not unique", "Give each token its own label"),
     "no_ed25519": ("token {token!r} cannot sign with Ed25519", ""),

@@ -112,6 +112,11 @@ def test_each_mistake_has_its_own_error(device: Device, tmp_path: Path, monkeypa
     assert code_of(*new, *device.options, "--label", "alice") == "key_exists"
     assert code_of(*new, "--module", tmp_path / "missing.so", "--token", "ledger") == "no_module"
     assert code_of(*new, "--module", SOFTHSM, "--token", "other") == "no_token"
+    (device.home / "tokens").rename(device.home / "away")  # The library loads, and finds no device.
+    with pytest.raises(SignerFailed, match="does not start") as failed:
+        Pkcs11Token(SOFTHSM, "ledger", PIN).key("alice")
+    assert "device" in failed.value.hint
+    (device.home / "away").rename(device.home / "tokens")
     assert code_of("keys", "pkcs11", tmp_path / "bob.json", *device.options) == "no_token_key"
     logins = device.logins
     assert code_of("keys", "new", file, *device.options, "--label", "orphan") == "key_exists"
