@@ -77,6 +77,7 @@ def test_the_namespace_refuses_a_pod_of_root(plane: ControlPlane) -> None:
         ("node.settings.listen_port=1", "listen_port is set by the chart"),
         ("web.enabled=true,node.settings.index=false", "web needs node.settings.index"),
         ("fix.enabled=true", "fix.secret is required"),
+        ("network.file=network.json", "pass --set-file"),
         ("testNetwork.enabled=true", "makes its own members"),
         ("institution.name=,testNetwork.enabled=true,testNetwork.load.generators=5", "must not exceed"),
     ],

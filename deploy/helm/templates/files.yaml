@@ -8,6 +8,9 @@ metadata: {{- include "p2pledger.metadata" (list . "") | nindent 2 }}
 data:
   plan.json: {{ include "p2pledger.plan" . | quote }}
   {{- with .Values.network.file }}
+  {{- if not (hasPrefix "{" (trim .)) }}
+  {{- fail "network.file must be the file's content, not its name: pass --set-file network.file=network.json" }}
+  {{- end }}
   network.json: {{ toJson . }}
   {{- end }}
   {{- (.Files.Glob "files/*.py").AsConfig | nindent 2 }}
