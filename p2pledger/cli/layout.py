@@ -489,7 +489,7 @@ AFTER_REFUSAL: Final = {
     "unknown_account": "Give the name of a party, or 12 to 64 hexadecimal digits of an account",
     "not_permitted": "'p2pledger party permissions explain' shows every rule that was evaluated",
     "stake_needed": (
-        "First stake at least a tenth of this amount on a running node ('p2pledger network stake add'), and wait"
+        "First add a stake a tenth as large as this one on a running node ('p2pledger network stake add'), and wait"
     ),
     "not_matched": "'p2pledger instruction show' shows who has not affirmed; 'p2pledger instruction affirm' does it",
     "on_hold": (

@@ -123,6 +123,6 @@ async def _obey(
         told = {"code": "disk", "what": "a file cannot be used", "where": where, "why": why, "hint": ""}
         return {"error": told}, False
     except (KeyError, TypeError, ValueError) as error:
-        told = {"code": "bad_request", "what": "the request is incomplete", "where": "", "why": repr(error), "hint": ""}
+        told = {"code": "bad_request", "what": "the request is malformed", "where": "", "why": repr(error), "hint": ""}
         return {"error": told}, False
     return {"ok": True}, False

@@ -54,7 +54,7 @@ class Reason(IntEnum):
     INSUFFICIENT_NATIVE = 21, "The account has too little native money."
     UNKNOWN_STAKE = 22, "The account has no such stake."
     STAKE_EXISTS = 23, "A stake with this identifier exists, or recently existed with a different amount."
-    BAD_EVIDENCE = 24, "The two signed messages do not prove equivocation (conflicting votes or blocks by one key)."
+    BAD_EVIDENCE = 24, "The two signed messages do not prove equivocation (contradictory messages by one key)."
     ALREADY_REPORTED = 25, "This key has already been reported for this epoch."
     BAD_EPOCH = 26, "Validators can be set only for the epoch after the next, and only once."
     TOO_FEW_APPROVALS = 27, "The valid approvals are not a quorum of the current validators."
@@ -68,7 +68,7 @@ class Reason(IntEnum):
     BAD_CUSTODY = 37, "The account's tier, kind, custodian and upper account are inconsistent."
     ALREADY_REGISTERED = (
         38,
-        "The identifier is already registered by another party, or the account already has an owner.",
+        "Another party has already registered this name or record, or the account already has an owner.",
     )
     INSUFFICIENT_ALLOCATION = 39, "The share in the omnibus account is smaller than the amount."
     BAD_PERMISSION = 40, "Permissions cannot cover this operation or scope, or there are too many permissions."
@@ -202,7 +202,7 @@ class Reason(IntEnum):
     UNKNOWN_POSTING = 345, "The indication, request or quote does not exist, or has ended."
     BAD_POSTING = (
         346,
-        "The assets, side, price or quantity are not valid, or do not match the indication or request being answered.",
+        "The assets, side, price or quantity are not valid, or do not match the posting being answered.",
     )
     NOT_ADDRESSED = 347, "The request or quote is not addressed to this account."
     TOO_MANY_QUOTES = 348, "The indication or request has reached its limit of negotiations."
@@ -211,7 +211,7 @@ class Reason(IntEnum):
     BAD_OFFERING = 362, "The terms of the offering or campaign are inconsistent."
     OFFERING_CLOSED = 363, "The offering has closed, or the campaign is not in a phase that allows this."
     BAD_SUBSCRIPTION = 364, "The subscription's quantity, price or rate does not fit the offering."
-    OFFERING_FULL = 365, "The offering is full, and cannot accept this subscription."
+    OFFERING_FULL = 365, "The offering has too few lots left for this subscription."
     NOT_SUBSCRIBED = 366, "The account has no subscription or stake in this offering."
     SUBSCRIPTION_BINDING = 367, "The subscription can no longer be withdrawn."
     RELATED_PARTY = 368, "The issuer and its insiders can neither subscribe, vote nor witness."

@@ -239,7 +239,7 @@ def release(
     if len(freezes) != 1:
         hint = f"Name one with --order: {', '.join(each.hex()[:8] for each in freezes)}" if freezes else ""
         raise InvalidInput(
-            f"the notes of {owner} are under {len(freezes)} freeze orders, and exactly one is needed",
+            f"{len(freezes)} freeze orders on the notes of {owner} match, but exactly one must",
             hint=hint,
             code="usage",
         )

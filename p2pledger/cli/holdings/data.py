@@ -138,7 +138,7 @@ def export(
         ):
             chosen = source.selection
         if first and not first.strip().isdecimal() and chosen.first > chosen.last:
-            raise InvalidInput(f"there is no block from {first} on yet", hint="Give a height", code="usage")
+            raise InvalidInput(f"no block has been made at or after {first} yet", hint="Give a height", code="usage")
         settings: dict[str, Any] = {
             **asdict(chosen),
             "first": chosen.first if first else None,

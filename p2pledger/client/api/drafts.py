@@ -202,7 +202,8 @@ class Draft:
             asked = {key: Policy.decode(row.value()) for key, row in _rows(fields, "asked")}
             signatures = {key: row.binary("signature", 64) for key, row in _rows(fields, "signatures")}
             if list(signatures) != sorted(signatures) or next(iter(asked), b"") != transaction.fee_payer:
-                raise PeerFault("the draft's signatures or accounts are not sorted", code="malformed")
+                what = "the draft's signatures are not sorted, or its first account is not the fee payer"
+                raise PeerFault(what, code="malformed")
             posted = _posted(fields) if has_posted else []
         except PeerFault as fault:
             raise InvalidInput("this draft cannot be read", why=str(fault), code=fault.code) from None

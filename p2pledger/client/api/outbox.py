@@ -132,9 +132,9 @@ class Outbox:
             os.ftruncate(file, self._end)
         except BlockingIOError:
             os.close(file)
-            hint = "Give each process its own outbox"
+            hint = "Give each connection its own outbox"
             raise InvalidInput(
-                "another process is using this outbox", where=str(path), hint=hint, code="outbox_in_use"
+                "this outbox is already in use", where=str(path), hint=hint, code="outbox_in_use"
             ) from None
         except PeerFault as fault:
             os.close(file)

@@ -89,7 +89,7 @@ class SharedReads(Questions):
             keys = [encode(query) for query in queries]
         except (TypeError, ValueError) as error:
             raise InvalidInput(
-                "the request is too large for one message", why=str(error), code="bad_arguments"
+                "the request cannot be encoded as one message", why=str(error), code="bad_arguments"
             ) from None
         if (ahead := _ahead.get()) is None or ahead.client is not self:
             ahead = ReadAhead(self)

@@ -211,7 +211,7 @@ def replacement_terms(
     changes = _given(price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference)
     if not order or not changes:
         hint = "Name the order, and a new quantity, price, time in force, expiry or reference"
-        raise InvalidInput("the replacement changes nothing in the order", hint=hint, code="usage")
+        raise InvalidInput("a replacement needs an order and at least one change", hint=hint, code="usage")
     return changes | _given(None, replaces=order, by=by)
 
 

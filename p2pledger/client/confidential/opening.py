@@ -248,7 +248,9 @@ def _settled(file: OpeningFile, part: Settlement, trusted: Trusted) -> tuple[Tra
     transaction = _transaction(part.body)
     header = Header.of(decode(part.header, limit_bytes=len(part.header), what="header"))
     if header.id != finality.header.parent:
-        raise PeerFault("the transaction's block is not the parent of the certified block", code="broken_chain")
+        raise PeerFault(
+            "the transaction's block is not the parent of the block that is proved final", code="broken_chain"
+        )
     root, receipt = finality.header.parent_receipts_root, Receipt(transaction.id, Reason.OK.value).encode()
     if part.index >= part.count or not core.merkle_verify(root, receipt, part.index, part.count, part.path):
         raise PeerFault(f"no receipt shows that the transaction settled at height {header.height}", code="not_settled")

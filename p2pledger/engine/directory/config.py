@@ -204,7 +204,7 @@ class ServerConfig:
             )
         if self.seeds is not None and not self.degree:
             raise BadConfiguration(
-                "setting seeds also needs setting degree", hint="The degree is the number of peers to connect to"
+                "the setting 'seeds' needs a 'degree' above 0", hint="The degree is the number of peers to connect to"
             )
         for name, (least, most) in _CEILINGS.items():
             if not least <= getattr(self, name) <= most:

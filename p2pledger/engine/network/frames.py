@@ -23,7 +23,7 @@ MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
 def frame(payload: bytes) -> bytes:
     """Return the frame for a payload. Raises ValueError if the payload is empty or too large."""
     if not 0 < len(payload) <= MESSAGE_LIMIT_BYTES:
-        raise ValueError(f"a payload of {len(payload)} bytes is too large for one frame")
+        raise ValueError(f"a frame's payload must have 1 to {MESSAGE_LIMIT_BYTES} bytes, not {len(payload)}")
     return len(payload).to_bytes(HEADER_BYTES, "big") + payload
 
 

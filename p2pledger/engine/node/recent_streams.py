@@ -150,7 +150,7 @@ class RecentStreams:
     def page(self, stream: bytes, position: Position, limit: int) -> EventsAnswer:
         """Return up to ``limit`` entries after a position. Raises NoAnswer ``not_recent`` outside of the window."""
         if not self._has(position):
-            sentence = f"this node has channel entries only for blocks after height {self._base}, up to {self.height}"
+            sentence = f"this node has stream entries only for blocks after height {self._base}, up to {self.height}"
             raise NoAnswer("not_recent", f"{sentence}: ask a node that keeps a history index")
         blocks: list[BlockEntries] = []
         heights = [*takewhile(position.height.__le__, reversed(self._heights.get(stream, ())))]

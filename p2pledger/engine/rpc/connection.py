@@ -367,7 +367,7 @@ class Connection:
             is_queued = self._session.send(payload)
         except (TypeError, ValueError, PeerFault) as error:
             code = "bad_arguments" if isinstance(error, TypeError) else "too_large"
-            raise InvalidInput("the request is too large for one message", why=str(error), code=code) from None
+            raise InvalidInput("the request cannot be encoded as one message", why=str(error), code=code) from None
         if not is_queued:
             raise self.lost()
         question = self._questions[request] = Question(trio.Event())

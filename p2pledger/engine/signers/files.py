@@ -46,7 +46,9 @@ def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None 
         if "signer" not in values and "pkcs11" not in values:
             return EncryptedKey(public_key, values["encrypted"], path, passphrase)
         if path.stat().st_uid not in (0, os.geteuid()) or access_of_others(path) & stat.S_IWOTH:
-            raise ValueError("it names a command to run, so you must own it and others must have no access (chmod 600)")
+            raise ValueError(
+                "it names a command to run, so you or root must own it, and others must not write to it (chmod 600)"
+            )
         return _external_key(values, path, public_key)
     except KeyError as error:
         why = f"{error} is missing"

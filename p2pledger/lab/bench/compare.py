@@ -198,7 +198,7 @@ def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, l
             loads[tuple(figures[key] for key in kind.load)][1].append(figures)
         for row, runs in loads.values():
             if len(runs) != row["runs"]:
-                raise ValueError(f"only {len(runs)} of the {row['runs']} runs of {row['arrivals']} are present")
+                raise ValueError(f"{row['arrivals']} has {len(runs)} runs instead of {row['runs']}")
             row[_FAILED] = round(fmean(run[_FAILED] for run in runs), 6) if row["correct"] else None
     except (KeyError, TypeError, ValueError, PeerFault) as error:
         where = str(results.folder)

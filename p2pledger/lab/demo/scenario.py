@@ -400,7 +400,7 @@ class _Reader:
         for name in (by, *sign):
             self.one_of(name, self.people, "person", "unknown_member")
         if ("operation" in table) == ("operations" in table):
-            self.wrong("a step must have either 'operation' or 'operations', not both")
+            self.wrong("a step must have exactly one of 'operation' and 'operations'")
         if "operations" in table:
             rows = self.value(table, "operations", list)
             for row in rows:
@@ -408,7 +408,7 @@ class _Reader:
                     self.wrong("each entry of 'operations' must be a table")
                 self.only(row, ("operation", "fields", "save"), "an operation of a step")
             if not rows or "fields" in table or "save" in table:
-                self.wrong("with 'operations', put the fields and the saved names inside each operation")
+                self.wrong("'operations' must not be empty, and 'fields' and 'save' belong inside each of its entries")
         else:
             rows = [table]
         calls = tuple(self.call(row) for row in rows)

@@ -83,7 +83,7 @@ def moment_of(given: str) -> int:
     hour, minute, second = (int(part or 0) for part in found.groups()[1:])
     seconds = (hour * 60 + minute) * 60 + second
     if not 0 <= day < _END or minute > 59 or second > 59 or seconds > DAY:
-        raise ValueError(f"{text!r} is not a date in the years {_FIRST_YEAR} to {_LAST_YEAR}")
+        raise ValueError(f"{text!r} is not a valid date and time in the years {_FIRST_YEAR} to {_LAST_YEAR}")
     return day * DAY + seconds
 
 

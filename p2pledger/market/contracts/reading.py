@@ -60,7 +60,10 @@ def read_contract(name: str, given: Any, where: str) -> Filed:
         if key in KINDS or (near := get_close_matches(key.lower(), _PARTS, 1, 0.8)):
             hint = 'Put the terms under "terms"' if key in KINDS else f"Did you mean {_PARTS[near[0]]}?"
             raise InvalidInput(
-                f"the key {key[:60]!r} is unknown, and would be ignored", where=place, hint=hint, code="bad_contract"
+                f"the key {key[:60]!r} is not expected here, and would be ignored",
+                where=place,
+                hint=hint,
+                code="bad_contract",
             )
     try:
         observed = Observed(_values(given.get("dataObserved") or {}), _events(given.get("eventsObserved") or ()))

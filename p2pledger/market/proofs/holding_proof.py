@@ -139,7 +139,7 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     table, key, row = proofs.verify(root, data)
     if (table, key) != wanted:
         raise PeerFault(
-            f"the proof shows a different row of table {Table(table).name} than the one required", code="wrong_row"
+            f"the proof shows a row of table {Table(table).name} that is not the required row", code="wrong_row"
         )
     return row
 

@@ -194,7 +194,7 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
     if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
         raise NoAnswer(
             "bad_arguments",
-            f"the query 'several' takes at most {answers.MAX_SEVERAL} queries of at most {_MAX_SEVERAL_BYTES} bytes",
+            f"the query 'several' takes at most {answers.MAX_SEVERAL} queries, and {_MAX_SEVERAL_BYTES} bytes in total",
         )
     height, cost_us = state.final_height, 0
     fixed = _Fixed(height, state.final_version)

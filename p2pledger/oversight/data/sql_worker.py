@@ -137,7 +137,9 @@ class _Engine:
                 raise _writes(kind)
         if len(kinds) != 1:
             raise InvalidInput(
-                f"the text contains {len(kinds)} queries, but only one is allowed", hint=_READ_ONLY, code="sql_invalid"
+                f"the text contains {len(kinds)} queries, but exactly one is needed",
+                hint=_READ_ONLY,
+                code="sql_invalid",
             )
 
     def _refusal(self, sql: str, message: str) -> InvalidInput:

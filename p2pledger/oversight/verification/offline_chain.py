@@ -311,7 +311,7 @@ class Chain:
         if not is_admitted(genesis, block.header.proposer):
             raise self._bad_block("not_admitted", "its miner is not a validator of this network")
         if not self._ordered.isdisjoint(block.digests):
-            raise self._bad_block("batch_already_ordered", "an earlier block has one of its batches")
+            raise self._bad_block("batch_already_ordered", "one of its batches is already in an earlier block")
         if len(full.batches) != len(block.digests):
             why = f"it names {len(block.digests)} batches, and comes with {len(full.batches)}"
             raise self._bad_block("wrong_batches", why)
@@ -320,7 +320,7 @@ class Chain:
         batches = self._valid(scan_batches(full.batches, genesis.network_id, genesis.parameters, may_make))
         if tuple(batch.digest for batch in batches) != block.digests:
             raise self._bad_block(
-                "wrong_batches", "its header lists different batches, or the same batches in a different order"
+                "wrong_batches", "it lists different batches, or the same batches in a different order"
             )
         self._require_fit(block, batches)
         scan_s = perf_counter()

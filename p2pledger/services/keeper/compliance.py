@@ -69,7 +69,10 @@ class Rows:
         except RequestFailed as error:
             if error.code != "not_entitled":
                 raise
-            what, why = "the keeper needs a node of its own", "the network is closed"
+            what, why = (
+                "the keeper needs a node of its own",
+                "a closed network does not let its account read whole tables",
+            )
             raise BadConfiguration(what, why=why, hint="Run a validator or a reader", code=error.code) from None
 
     def get(self, table: int, key: bytes) -> bytes | None:

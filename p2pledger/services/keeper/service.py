@@ -252,7 +252,7 @@ class _Service:
                     except P2PLedgerError as error:
                         _LOG.warning("a request failed: %s", error)
                         busy = KeeperRefused(
-                            "the keeper cannot reach the ledger at the moment", why=error.what, code="busy"
+                            "the keeper cannot serve the request at the moment", why=error.what, code="busy"
                         )
                         session.send(messages.encode_response(busy))
                         return

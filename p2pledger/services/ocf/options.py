@@ -255,7 +255,7 @@ class Options:
             issuances = [referenced(item, "a successor", recorder.issuances, each) for each in successors]
             if issuances and sum(map(self._units, issuances)) != expected:
                 raise not_adding_up(
-                    item, f"the successor securities of {row.terms.grant} do not add up to its quantity"
+                    item, f"the successor securities of {row.terms.grant} do not add up to the expected quantity"
                 )
         if (ended := row.outstanding if balance else units) or security not in self._forfeited:
             recorder.record(item, CancelOptions(row.terms.asset, row.terms.grant, ended, reason=clipped(reason, 100)))

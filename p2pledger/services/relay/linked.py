@@ -180,7 +180,9 @@ class LinkedLedgers:
                 if leg.ledger == label
             ]
             if any(not leg.amount or leg.deliverer == leg.receiver for leg in own):
-                raise InvalidInput(f"a leg on {label} has an amount of zero", code="bad_leg")
+                raise InvalidInput(
+                    f"a leg on {label} has an amount of zero, or the same deliverer and receiver", code="bad_leg"
+                )
             deliverers = {names.accounts[leg.deliverer] for leg in written if leg.deliverer in names.accounts}
             refusers = deliverers.difference(account for leg in own for account in (leg.deliverer, leg.receiver))
             conditions = calendars.get(label, ""), tuple(sorted(refusers)), await _ledger_ms(ledger)

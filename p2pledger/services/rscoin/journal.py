@@ -42,7 +42,7 @@ def locked(folder: Path, holder: str) -> Iterator[None]:
 def _damaged(path: Path) -> DamagedStore:
     hint = "Start a mintette in a new folder, and ask the bank to name its new key"
     return DamagedStore(
-        "the mintette's log is damaged, so it cannot know what it has signed", where=str(path), hint=hint
+        "a file of the mintette is damaged, so it cannot know what it has signed", where=str(path), hint=hint
     )
 
 

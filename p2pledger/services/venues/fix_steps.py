@@ -119,7 +119,8 @@ class FixSteps:
         if self.tenant is None:
             raise Failed(f"{name} is not a tenant of {path}", "Add it to the tenants")
         if self.tenant.venue not in ("", name):
-            raise Failed(f"the tenant sends its orders to {self.tenant.venue}", "Remove its setting venue")
+            what = f"the gateway's tenant {name} sends its orders to another venue, {self.tenant.venue}"
+            raise Failed(what, "Remove the setting 'venue' from the tenant")
         if (own := self._session(Right.ORDERS)) is None:
             advice = f'Add a session with comp_id = "{PREFIX}" and "orders" in its rights, and restart the gateway'
             raise Failed("no session is reserved for this test, which resets its sequence numbers", advice)

@@ -221,7 +221,7 @@ class Plan:
         if not isinstance(code, str):
             raise BadCell(key, "it is missing" if code is None else "it must be a string")
         if (line := self._market.asset(key, code)).kind != kind:
-            raise BadCell(key, f"{code} is not a {kind.name.lower()}")
+            raise BadCell(key, f"{code} is not {'money' if kind is AssetKind.MONEY else 'a security'}")
         return line.asset
 
     async def _keeper(self, asset: bytes) -> bytes:

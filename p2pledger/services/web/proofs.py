@@ -61,7 +61,7 @@ async def block_proof(errand: Errand, block: BlockName) -> File:
         why = (
             "the genesis block is agreed on, not signed by validators"
             if not height
-            else f"under {genesis.engine} validators do not sign blocks"
+            else f"under {genesis.engine} blocks have no finality certificates"
         )
         raise InvalidInput("this block has no finality proof", why=why, code="wrong_engine")
     client, headers = await errand.desk.client(), list[bytes]()

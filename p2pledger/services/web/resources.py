@@ -100,7 +100,7 @@ class Resource:
         known = [one.name for one in self.form]
         for name in given:
             if name not in known:
-                hint = meant(name, known) or (f"The fields are {', '.join(known)}" if known else "It has none")
+                hint = meant(name, known) or (f"The parameters are {', '.join(known)}" if known else "It has none")
                 raise InvalidInput(f"there is no parameter {name[:80]!r}", hint=hint, code="unknown_field")
         values = dict(self.defaults)
         for one in self.form:

@@ -149,7 +149,7 @@ def _require_equal_copies(given: Sequence[Kept]) -> None:
     first: dict[bytes, bytes] = {}
     for number, each in enumerate(given):
         if first.setdefault(each.id, each.signed) != each.signed:
-            what, hint = "an item repeats an earlier one with other signatures", "Send only the fully signed copy"
+            what, hint = "a transaction appears twice, with different signatures", "Send only the fully signed copy"
             raise InvalidInput(what, where=f"transactions[{number}]", hint=hint, code="malformed")
 
 

@@ -161,7 +161,7 @@ async def test_a_program_that_died_finds_its_orders_in_the_outbox(tmp_path: Path
     identifier, data = signed(GENESIS, 7, Issue(CASH, BANK, 5))
     before = Outbox(path)
     await before.keep([Kept(identifier, data)])
-    with pytest.raises(InvalidInput, match="another process is using this outbox"):
+    with pytest.raises(InvalidInput, match="this outbox is already in use"):
         Outbox(path)
     before.close()
     with path.open("ab") as file:

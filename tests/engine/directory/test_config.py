@@ -83,7 +83,7 @@ def test_a_key_file_that_is_wrong_says_how(tmp_path: Path, text: str, sentence: 
         ({"peers": {"abc": ["127.0.0.1", 1]}}, "peer 'abc'"),
         ({"peers": {"00" * 32: ["127.0.0.1"]}}, "but a peer needs a key and"),
         ({"peers": {"00" * 32: ["127.0.0.1", 0]}}, "but a peer needs a key and"),
-        ({"seeds": [["seed.example.org", 4000]]}, "seeds also needs setting degree"),
+        ({"seeds": [["seed.example.org", 4000]]}, "'seeds' needs a 'degree'"),
         ({"degree": 4, "seeds": ["seed.example.org:4000"]}, "is not .host, port."),
         ({"degree": 4, "seeds": [["seed.example.org", 70_000]]}, "is not .host, port."),
     ],

@@ -31,7 +31,7 @@ def test_keys_are_open_to_a_group_of_the_process_and_to_nobody_else(
     def assert_refused() -> None:
         with pytest.raises(BadConfiguration, match="can be read by others"):
             load_keypair(bank.folder)
-        with pytest.raises(BadConfiguration, match="others must have no access"):
+        with pytest.raises(BadConfiguration, match="others must not write to it"):
             KeyFile.load(desk)
 
     monkeypatch.setattr(os, "getegid", lambda: group + 1)

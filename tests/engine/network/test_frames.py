@@ -94,7 +94,7 @@ def test_the_limit_can_rise_between_two_frames_of_one_read() -> None:
 
 @pytest.mark.parametrize("size_bytes", [0, MESSAGE_LIMIT_BYTES + 1])
 def test_what_no_peer_would_accept_is_not_sent(size_bytes: int) -> None:
-    with pytest.raises(ValueError, match="too large for one frame"):
+    with pytest.raises(ValueError, match="a frame's payload must have 1 to"):
         frame(bytes(size_bytes))
 
 

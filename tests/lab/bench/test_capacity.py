@@ -454,7 +454,7 @@ def test_blocks_that_come_by_luck_are_judged_by_who_knows_them() -> None:
     assert (row["passed"], row["why"]) == (True, "")
     slow = luck_of([won_by_luck(0.05, THREE)], 100_000, 0)
     assert (
-        slow["why"] == "90 % of the network does not receive a block before the next one; "
+        slow["why"] == "a block does not reach 90 % of the network before the next one; "
         "more than 1 % of the blocks have a competing block"
     )
     # A block that one of three never got: 90 % never knew it, and its rivals cannot be told.

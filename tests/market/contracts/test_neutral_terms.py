@@ -119,7 +119,7 @@ def event(type_, **more):
         ("CLM", {}, event("XD", value=50), "takes no value"),
         ("CEG", {}, event("CE", contractId="loan"), "contractPerformance"),
         ("PAM", {}, {"eventObserved": [{}]}, "Did you mean eventsObserved"),
-        ("PAM", {}, {"rateSpread": "0.01"}, "'rateSpread' is unknown, and would be ignored"),
+        ("PAM", {}, {"rateSpread": "0.01"}, "'rateSpread' is not expected here, and would be ignored"),
         (
             "PAM",
             {},

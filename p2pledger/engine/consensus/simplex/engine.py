@@ -338,7 +338,7 @@ class Simplex(Engine):
         elif isinstance(event, TimerFired):
             self._on_timer()
         else:
-            raise TypeError(f"the chain engine has no handler for event {event!r}")
+            raise TypeError(f"the Simplex engine has no handler for event {event!r}")
 
     def _finish(self) -> tuple[Effect, ...]:
         """End a step: apply all rules that are due, set the timer, and put its records ahead of its messages."""

@@ -108,7 +108,7 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
     stale = fmean(stale_share(curve, interval_ms, slot_ms) for curve in whole) if whole else None
     why = []
     if d90_ms is None or d90_ms > interval_ms:
-        why.append("90 % of the network does not receive a block before the next one")
+        why.append("a block does not reach 90 % of the network before the next one")
     if stale is None or stale > _MOST_STALE:
         why.append("more than 1 % of the blocks have a competing block")
         if whole and slot_ms:

@@ -48,7 +48,7 @@ def _wrong(audit: StoreAudit, chain: dict[int, bytes], codes: dict[int, bytes], 
     for height in range(first, last + 1):
         block = chain.get(height, b"")
         if found.finals.get(height) != block or found.blocks.get(block, b"") != evidence.blocks.get(block):
-            yield f"the peer's block {height} is not the final block of that height"
+            yield f"its block {height} is not the final block of that height"
             continue
         if found.receipts.get(height, b"") != codes.get(height, b""):
             yield f"its receipts of height {height} differ"

@@ -75,7 +75,7 @@ _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
 _DRAFT_S: Final = 1.0
 """How long rounds reuse a draft, to save a round trip. A refusal discards it, so a new fee fails only one round."""
-_NO_REST: Final = "the quantity must be above the quantity already filled"
+_NO_REST: Final = "the quantity must be above what has filled"
 """The ledger's rule for a replacement that leaves nothing open. It is part of receipts, and never changes."""
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
