@@ -63,7 +63,7 @@ _PAGE: Final = 128
 
 
 def fits(votes: int, multiplier: int) -> bool:
-    """Return whether a class's votes times the multiplier fit in 64 bits. ``U64_MAX`` stands for any larger number."""
+    """Return whether ``votes * multiplier`` is below ``U64_MAX``, the value that stands for any number too large."""
     return votes * multiplier < U64_MAX
 
 
@@ -83,7 +83,7 @@ def call(books: Books, row: VoteRow, decimals: Iterable[int]) -> None:
 
 
 def withdraw(books: Books, place: BlockContext, identifier: bytes, row: VoteRow) -> None:
-    """End a vote whose record date has not ended."""
+    """Withdraw a holders' vote whose record date has not ended."""
     for asset in row.terms.assets:
         record = identifier[:STEM] + asset
         books.put(ActionRow, ActionRow.key(record), None)
@@ -103,7 +103,7 @@ def _page(place: BlockContext) -> int:
 
 
 def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: counts the next holders of a complete record. The cost is their number."""
+    """Scheduled task: counts the next voters among the recorded holders of one class. The cost is their number."""
     record, stem, asset = books.row(ActionRow, ActionRow.key(reference)), reference[:STEM], reference[STEM:]
     if record is None:  # ``_resume_counts`` has scheduled a count that was not waiting.
         return 1
@@ -149,7 +149,7 @@ def count_voters(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _resume_counts(books: Books, place: BlockContext, start: bytes) -> None:
-    """Schedule the count of each complete record whose identifier begins with these bytes."""
+    """Schedule the count of voters for each complete list of holders whose identifier begins with ``start``."""
     for key, record in list(books.rows(ActionRow, ActionRow.prefix(start))):
         if record.status is ActionStatus.RECORDED:
             schedule(books, place.time_ms, DueKind.COUNT_VOTERS, key[1:33])

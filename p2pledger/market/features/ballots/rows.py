@@ -22,7 +22,7 @@ from p2pledger.primitives.reasons import Reason
 STEM: Final = 16
 VOTER_KEY: Final = 47
 INSTRUMENT: Final = 12
-"""The length of the prefix of an asset's identifier that is the same in all registers."""
+"""The length in bytes of the prefix of an asset's identifier that is the same in all registers."""
 
 
 class VoteStatus(IntEnum):
@@ -62,7 +62,10 @@ class Voter(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class VoteRow(PartRow):
-    """A vote, under its identifier. ``ended_ms`` is 0 until it has ended and only its result and ballots are left."""
+    """A holders' vote, keyed by its identifier.
+
+    ``ended_ms`` is 0 until the vote has ended and only its result and ballots are left.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 111
@@ -76,7 +79,8 @@ class VoteRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Tally(PartRow):
-    """The count of a class, under the vote and its index. ``assets`` are its registers that have voters.
+    """The vote count of one share class, keyed by vote and class index. ``assets`` names the class in each register
+    that has voters.
 
     ``eligible`` and ``present`` are not multiplied by the seats. ``votes`` has one sum for each choice.
     """
@@ -110,7 +114,9 @@ class Ballot(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Proxy(PartRow):
-    """A voter's proxy, under the stem and the voter, while the vote is open."""
+    """The proxy that a voter has appointed for an open vote, keyed by the first half of the vote's identifier and the
+    voter.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 114
@@ -120,8 +126,9 @@ class Proxy(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class VotesFor(PartRow):
-    """Lists the voters for which an account is the proxy or the customer, by stem, the account's first 16 bytes and
-    voter.
+    """An index of the voters for which an account is the proxy or the omnibus customer.
+
+    The key is the first half of the vote's identifier, the account's first 16 bytes, and the voter.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -132,7 +139,7 @@ class VotesFor(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class VoteOf(PartRow):
-    """The index of all votes, under each instrument and the identifier."""
+    """The index of all holders' votes, keyed by instrument and vote identifier."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 116

@@ -49,7 +49,9 @@ from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_PENDING: Final = 32
-"""The limit on called and open votes of one instrument. A movement may have to write to the records of each."""
+"""The limit on called and open votes of one instrument. Each transfer may have to update the list of holders of each
+such vote.
+"""
 MAX_NOTICE_MS: Final = 366 * DAY_MS
 
 

@@ -46,13 +46,13 @@ from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 
 VOTES_PAGE: Final = 20
-"""The votes on one page. An election with the maximum of classes and candidates takes 24 kB."""
+"""The number of holders' votes on one page. An election with the maximum of classes and candidates takes 24 kB."""
 BALLOTS_PAGE: Final = 200
-"""The ballots on one page. A ballot with all candidates takes 2.6 kB."""
+"""The number of ballots on one page. A ballot with all candidates takes 2.6 kB."""
 MAX_SCANNED: Final = 2_000
 """The limit on voters scanned for one page. All of them may be hidden from the reader."""
 MAX_VOTERS: Final = 200
-"""The most voters that the tasks of one vote examine.
+"""The limit on voters that are examined to list a party's tasks for one vote.
 
 Any holder can appoint a party as its proxy, so there may be many.
 """
@@ -181,7 +181,7 @@ def _page(read: Reading, row: VoteRow, voters: Iterable[Voter], *, only_cast: bo
 
 
 def ballots(read: Reading, fields: Fields) -> Ballots:
-    """A page of who voted how, for the issuer and for readers of a whole class."""
+    """A page of the ballots of a holders' vote, for the issuer and for readers who may see all holdings of a class."""
     row, after = _vote_named(read, fields), cursor_of(fields)
     if not any(map(read.scope.may_read_asset, row.terms.assets)):
         raise read.scope.refusal("the ballots of other holders")

@@ -13,7 +13,7 @@ from p2pledger.primitives.market.board import MAX_DEALERS
 
 
 def check_board(state: Readable) -> Iterator[str]:
-    """Check that each posting expires and has exactly its look-ups, and that each quote agrees with its offer."""
+    """Check that each posting has an expiry and exactly its index rows, and that each quote agrees with its offer."""
     books = Books(state)
     postings = {key[1:33]: row for key, row in books.rows(PostingRow)}
     expected = [each for identifier, row in postings.items() for each in rows_of(identifier, row)]

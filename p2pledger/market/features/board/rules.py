@@ -91,7 +91,10 @@ def _require_permission(books: Books, place: BlockContext, operation: Posting | 
 
 
 def _addressee(books: Books, row: PostingRow, account: bytes) -> bytes:
-    """Return the addressee for which an account acts. Any account of a party answers a request to the party."""
+    """Return the addressee of a posting for which an account acts, or refuse with ``not_addressed``.
+
+    Any account of a party may answer a request to that party.
+    """
     for each in (account,) if row.is_firm else (account, party_of(books, account)):
         if each is not None and each in row.addressees:
             return each
@@ -187,7 +190,7 @@ class SendQuoteRule(_SignedBy):
         add_posting(books, operation.id, replace(row, lot=lot, origin=origin, dealer=dealer))
 
     def _make_room(self, books: Books, place: BlockContext, operation: SendQuote, origin: bytes, dealer: bytes) -> None:
-        """End the negotiation's open quote. If there is none, the posting must have room for another negotiation."""
+        """End a dealer's open quote on a posting. For a new dealer, refuse if the posting has too many negotiations."""
         if (negotiation := books.row(Negotiation, Negotiation.key(origin, dealer))) is not None:
             previous = listed_posting(books, negotiation.quote)
             if operation.by not in (previous.by, *previous.addressees):  # Other keys may control that account.

@@ -19,11 +19,14 @@ from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 
 PAGE: Final = 250
-"""The postings on one page. A line with all its addressees takes 1.3 kB."""
+"""The number of postings on one page. A posting with the maximum of addressees takes 1.3 kB."""
 CURSOR_BYTES: Final = 48
 """The length of a cursor: a security and a posting's identifier."""
 _MAX_TASKS: Final = 200
-"""The limit on a party's tasks, since anybody can send it requests. The last task names the command for the rest."""
+"""The limit on a party's tasks from the board, since anybody can send it requests.
+
+The last task names the command that lists the rest.
+"""
 
 
 def board(read: Reading, fields: Fields) -> Postings:

@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class FormerCalendar(PartRow):
-    """Keyed by a calendar's name: its encoded row before its first change under rules version 5.
+    """A copy of a calendar's encoded row from before its first change under rules version 5, keyed by its name.
 
     The state of a contract or bond of version 4 is a position in the schedule under that calendar. Nothing counts the
     rows that still need it, so it stays as long as the calendar does.

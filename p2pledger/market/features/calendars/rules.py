@@ -27,7 +27,7 @@ from p2pledger.primitives.text.dates import day_text
 __all__ = ["RULES"]
 
 _MOST_CLOSED: Final = 64
-"""The limit on a calendar's days closed at short notice. Days more than a year in the past do not count."""
+"""The limit on a calendar's days that are closed at short notice. Days more than a year in the past do not count."""
 _REMEMBERED_DAYS: Final = 366
 
 

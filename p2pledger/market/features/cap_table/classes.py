@@ -34,7 +34,7 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 
 PAGE: Final = 32
-"""The number of holdings that one run of the task certifies."""
+"""The number of holdings that get certificates in one run of ``certify_holders``."""
 _DECIMAL: Final = re.compile(r"[+-]?[0-9]+(\.[0-9]{1,10})?")
 
 
@@ -155,7 +155,7 @@ class SetShareClassRule:
 
 
 def certify_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Give certificates to a page of the holdings that are older than their class."""
+    """Scheduled task: issues certificates for the next holdings that existed before their share class was created."""
     asset = reference[:16]
     require_asset(books, asset)
     row = require_class(books, asset)

@@ -62,10 +62,11 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 EXPIRED: Final = "expired"
-"""The reason of the cancellation by which the journal records an expiry."""
+"""The cancellation reason under which the journal records that a grant has expired."""
 IMPORT_DAYS: Final = 30
-"""The days for which an expiry waits for an unfinished import, since its journal entry would end the import. After
-that, recording the expiry is left to the import.
+"""The number of days for which a grant's expiry waits for an unfinished import of the company's history.
+
+The expiry's journal entry would end the import. After these days, recording the expiry is left to the import.
 """
 
 
@@ -78,7 +79,7 @@ class GrantOfHolder(PartRow):
 
 
 def look_ups(row: GrantRow) -> tuple[bytes, bytes]:
-    """Return the keys of an open grant's ``GrantOfClass`` and ``GrantOfHolder``."""
+    """Return the keys of an open grant's two index rows, ``GrantOfClass`` and ``GrantOfHolder``."""
     terms = row.terms
     last_day = (terms.expiry_day or LAST_DAY + 1).to_bytes(4, "big")
     return GrantOfClass.key(terms.asset, row.id), GrantOfHolder.key(terms.holder, last_day, row.id)
@@ -256,7 +257,7 @@ def cancel(journal: Journal, row: GrantRow, reason: str) -> None:
 
 
 def extend(journal: Journal, row: GrantRow) -> GrantRow:
-    """Move the last day of exercise to tomorrow, because the holder could not use it."""
+    """Move a grant's last day of exercise to tomorrow. This is for a holder who could not exercise on that day."""
     journal.books.put(GrantRow, GrantRow.key(row.id), row := replace(row, grace_day=journal.day + 1))
     schedule(journal.books, row.expiry_ms, DueKind.OPTION_EXPIRY, row.id)
     return row

@@ -49,7 +49,7 @@ def forfeiture(row: GrantRow, reason: LeavingReason, day: int) -> CancelOptions:
 
 
 def apply_leaver(journal: Journal, event: RecordLeaver) -> None:
-    """Bring a grant's expiry forward. In the journal, a ``last_day`` of 0 is never."""
+    """Bring the expiry of a leaver's grant forward to ``event.last_day``. A ``last_day`` of 0 means no expiry."""
     journal.share_class(event.asset)
     books, row = journal.books, open_grant(journal.books, event.asset, event.grant)
     if event.last_day >= LAST_DAY or not journal.day <= (event.last_day or LAST_DAY) <= (

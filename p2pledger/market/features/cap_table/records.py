@@ -39,21 +39,25 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 MONEY: Final = re.compile(r"([0-9]+(\.[0-9]{1,10})? [A-Z]{3})?")
-"""An amount with its currency, or nothing."""
+"""The pattern of an amount with its currency, such as ``12.50 USD``. It also matches the empty string."""
 _MAX_TERM: Final = 10**38
 """The limit on the numerator and denominator of a stored fraction. It is far beyond the ratio of any two quantities."""
 _SCHEDULE: Final = ("start_day", "months", "cliff_months", "every_months", "allocation", "conditions")
 _OF_SHARES: Final = ("quantity", "exercise_price", "expiry_day", "start_day", "months", "conditions")
 _UNUSED: Final = {RecordKind.WARRANT: (), RecordKind.STOCK_VESTING: ("paid", "exercise_price", "expiry_day", "terms")}
-"""The fields that a kind does not have. Convertibles have none of ``_OF_SHARES``."""
+"""The fields that must stay unset in a warrant and in a record of vesting shares.
+
+For convertibles, these are the fields in ``_OF_SHARES``.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class RecordRow(PartRow):
-    """A record, by ``record_id``. ``split_ratio`` is its class's ratio on ``day``, and ``due_ms`` the time at which its
-    expiry deletes it.
+    """A SAFE, note, warrant or vesting schedule of issued shares, keyed by ``record_id``.
 
-    ``accelerated`` is a fraction, in the smallest units of that day. ``stop_day``: the last day on which it vests.
+    ``split_ratio`` is the cumulative split ratio of its class on ``day``. ``due_ms`` is the time at which its expiry
+    deletes it. ``accelerated`` is the quantity that vested early, as a fraction in the smallest units of ``day``.
+    ``stop_day`` is the last day on which it vests.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -73,7 +77,7 @@ class RecordRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SplitRatio(PartRow):
-    """Keyed by asset: the product of its splits since its first record, as a fraction."""
+    """The product of an asset's split ratios since its first cap-table record, as a fraction, keyed by asset."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 80
@@ -203,7 +207,7 @@ def apply_vesting(journal: Journal, event: VestRecord) -> None:
 
 
 def apply_ending(journal: Journal, event: EndRecord) -> None:
-    """End a record. In an imported history, the certificates that succeed it may appear later."""
+    """End a cap-table record. In an imported history, the certificates that replace the record may appear later."""
     books, row, ending = journal.books, _require_record(journal, event.label), event.ending
     kind, is_transfer = row.terms.kind, ending is RecordEnding.TRANSFER
     is_stock, is_converted = kind is RecordKind.STOCK_VESTING, ending is RecordEnding.CONVERSION
@@ -229,7 +233,9 @@ def apply_ending(journal: Journal, event: EndRecord) -> None:
 
 
 def size_of(books: Books, row: RecordRow) -> tuple[Fraction, str]:
-    """Return the investment in a convertible with its currency, or today's shares of another record."""
+    """Return a record's size: the amount invested with its currency for a convertible, or else the shares in today's
+    units.
+    """
     if row.terms.kind in (RecordKind.WARRANT, RecordKind.STOCK_VESTING):
         grant = as_grant(books, row)
         return Fraction(grant.quantity, grant.share), ""

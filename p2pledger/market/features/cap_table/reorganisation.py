@@ -69,7 +69,7 @@ def _record(journal: Journal, event: Event) -> None:
 
 
 def _split_terms(journal: Journal, asset: bytes, ratio: Fraction) -> Iterator[SetShareClass]:
-    """Yield the terms of the classes that a split changes."""
+    """Yield the new terms of each share class whose authorised shares or conversion ratio a split changes."""
     for each in journal.row.classes:
         terms = after = journal.share_class(each).terms
         if each == asset:
@@ -174,8 +174,9 @@ def _restate_grant(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _at_expiry(row: GrantRow) -> GrantRow:
-    """Return an extended grant without its unvested options, which would otherwise vest in a successor grant's added
-    days.
+    """Return a grant with its unvested options cancelled, if its last day of exercise was extended.
+
+    Otherwise those options could vest during the added days, in the grant that replaces this one.
     """
     unvested = row.outstanding - row.exercisable(row.grace_day) if row.grace_day else 0
     return replace(row, outstanding=row.outstanding - unvested, cancelled=row.cancelled + unvested)

@@ -64,7 +64,7 @@ _MAX_SCANNED: Final = 20_000
 """The limit on rows scanned for one page. A closed network may hide most of them."""
 _GRANTS_PAGE: Final = 100
 _RECORDS_PAGE: Final = 32
-"""The records on one page. The details of each can take 12,000 bytes."""
+"""The number of cap-table records on one page. The details of each can take 12,000 bytes."""
 _JOURNAL_PAGE: Final = 250
 _JOURNAL_BYTES: Final = 200_000
 _MAX_TASKS: Final = 100
@@ -98,7 +98,10 @@ def _by_class(books: Books, kind: type[RowT], classes: Sequence[bytes], after: b
 
 
 def _dilution_in_registers(books: Books, asset: bytes, classes: Sequence[bytes]) -> tuple[bytes, Fraction]:
-    """Return ``dilution_of``, in the smallest shares if a split has reached only some registers of the final class."""
+    """Return the class into which an asset finally converts, and that class's shares per share of the asset.
+
+    If a split has reached only some registers of the final class, count in the smallest of its shares.
+    """
     final, ratio = dilution_of(books, asset)
     factors = {each: split_factor(books, each) for each in {final, *classes} if each[:12] == final[:12]}
     return final, ratio * max(factors.values()) / factors[final]
@@ -278,7 +281,7 @@ def grant_vesting(read: Reading, fields: Fields) -> lines.Vesting:
 
 
 def awaited(row: GrantRow) -> tuple[str, ...]:
-    """Return the vesting start and the events that have not been recorded."""
+    """Return the names of a grant's vesting conditions (its start and its events) that have not been recorded yet."""
     return tuple(
         each.name
         for each in row.terms.conditions

@@ -22,7 +22,7 @@ def _may_read(reader: Reader, owner: bytes, row: ChannelRow | None) -> bool:
 
 
 def channels(read: Reading, fields: Fields) -> Channels:
-    """The channels of a party, as far as the reader may read them."""
+    """The channels of a party that the reader may read."""
     owner = fields.binary("owner", 32)
     return Channels(
         tuple(

@@ -57,7 +57,10 @@ from p2pledger.primitives.reasons import Reason
 
 _LEG_CODES: Final = EnterPool.code, TransferNotes.code, LeavePool.code
 _COUNT_LEGS: Final = b"".join(struct.pack(">II", code in _LEG_CODES, 0) for code in range(256))
-"""Charges with which ``Columns.work`` counts the legs of each transaction."""
+"""A table of charges by operation code: 1 for an operation with a confidential leg, else 0.
+
+With this table, ``Columns.work`` returns the number of legs in each transaction.
+"""
 
 
 def count_legs(columns: core.Columns) -> int:
@@ -92,8 +95,9 @@ def _is_cosigned(books: Books, asset: bytes, signed: SignedTransaction) -> bool:
 
 
 def _signers(books: Books, operation: LegOperation) -> Iterator[bytes]:
-    """Yield the keeper, and check that the notes' keys have signed. They are not accounts, so a draft cannot replace
-    them.
+    """Yield the pool's keeper as the required signer, and refuse unless the keys of the spent notes have signed.
+
+    Those keys are not accounts, so a posted draft cannot collect their signatures.
     """
     yield keeper_of(books, operation.asset)
     if books.signed is not None:
@@ -104,7 +108,9 @@ def _signers(books: Books, operation: LegOperation) -> Iterator[bytes]:
 
 
 def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
-    """Replace a leg's inputs by its outputs. The proofs come last, because they cost most."""
+    """Delete the notes that a leg spends, and create its new notes. The proofs are checked last, because they cost
+    most.
+    """
     asset, leg = operation.asset, operation.leg
     pool, keeper = require_pool(books, asset), keeper_of(books, asset)
     is_entry, is_exit = isinstance(operation, EnterPool), isinstance(operation, LeavePool)
@@ -137,7 +143,11 @@ def _apply(books: Books, place: BlockContext, operation: LegOperation) -> None:
 
 
 def _entrant(books: Books, operation: EnterPool) -> bytes:
-    """Return the account that signs for the source: its keeper, if it is a pool's and has collected this money."""
+    """Return the account that must sign for the source of units that enter a pool.
+
+    This is the source itself, or its keeper if the source is another pool's account and has collected this money as
+    income.
+    """
     earner = pooled_asset(operation.source)
     if earner and books.row(Income, Income.key(earner, collected_id(operation.asset))) is not None:
         return keeper_of(books, earner)

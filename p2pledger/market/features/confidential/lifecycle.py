@@ -62,7 +62,10 @@ def _require_proved(key: PoolKey) -> None:
 
 
 def _next_keys(old: PoolKeys | None, regulator: tuple[bytes, bytes], keeper: tuple[bytes, bytes]) -> PoolKeys:
-    """Build a pool's keys from the regulator's and the keeper's (ElGamal key, box key). A change raises the version."""
+    """Build a pool's keys from the regulator's and the keeper's pair of (ElGamal key, box key).
+
+    If they differ from ``old``, their version increases.
+    """
     _require(regulator[0] != keeper[0], "keeper and regulator have the same key")
     keys = PoolKeys(old.version if old else 1, regulator[0], keeper[0], regulator[1], keeper[1])
     if old is None or keys == old:
@@ -73,7 +76,9 @@ def _next_keys(old: PoolKeys | None, regulator: tuple[bytes, bytes], keeper: tup
 
 
 def _require_poolable(books: Books, asset: bytes) -> None:
-    """Refuse to pool an asset if one of its features must know every holder. These also refuse pooled assets."""
+    """Refuse to pool an asset if one of its features must know every holder. Those features in turn refuse a pooled
+    asset.
+    """
     flags, rules = require_asset(books, asset).flags, books.row(HolderRules, asset)
     _require(not flags & AssetFlag.MATURED, "it has matured")
     _require(not flags & AssetFlag.RESTRICTED, "its transfers are restricted")

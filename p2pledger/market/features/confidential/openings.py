@@ -42,11 +42,13 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
 OVERDUE_MS: Final = 30 * DAY_MS
-"""How long after its arrival only the keeper distributes a pool's income."""
+"""The time after the arrival of a pool's income from which its regulator, and not only its keeper, may distribute
+it.
+"""
 
 
 def _earner(books: Books, place: BlockContext, account: bytes, money: bytes) -> bytes | None:
-    """Return the asset of a pool whose account can take this money as collected income. None for any other account."""
+    """Return the pooled asset if ``account`` is a pool's account that can receive ``money`` as income, else None."""
     asset = pooled_asset(account)
     if asset is None or asset == money or not is_segregated(books, place, account):
         return None

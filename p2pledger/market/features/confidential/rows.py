@@ -75,7 +75,9 @@ def spend(books: Books, place: BlockContext, asset: bytes, note: bytes) -> NoteR
 
 
 def require_tradable(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Apply the guards that concern a whole asset. A note transfer moves no units, so it meets no other guard."""
+    """Refuse if a guard on the whole asset forbids transfers. A note transfer moves no units, so no other guard
+    applies.
+    """
     if require_asset(books, asset).flags & _STOPPED:
         instruments.judge(books, asset)
         require_usable(books, asset)
@@ -109,7 +111,9 @@ def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[byt
 
 
 def count(books: Books, asset: bytes, *, notes: int, offset: bytes, sign: int = 1) -> None:
-    """Add to a pool's number of notes, and to its offset."""
+    """Add ``notes`` to a pool's number of notes, and ``sign * offset`` to the blinder of the sum of their
+    commitments.
+    """
     pool = require_pool(books, asset)
     total = scalar(number_of(pool.offset) + sign * number_of(offset))
     put_pool(books, asset, replace(pool, notes=pool.notes + notes, offset=total))

@@ -38,18 +38,23 @@ def commit(amount: int, blinder: bytes) -> bytes | None:
 
 
 def joined(note: NewNote, part: int = 0) -> bytes:
-    """Return low + 2^32 high of a verified note's commitments (part 0), regulator's handles (1) or keeper's (2)."""
+    """Combine the two halves of a verified note into one group element, as ``low + 2^32 * high``.
+
+    ``part`` selects the commitments (0), the regulator's decryption handles (1) or the keeper's (2).
+    """
     at = slice(32 * part, 32 * part + 32)
     return core.ristretto_multiply(scalar(1) + scalar(2**32), note.low[at] + note.high[at])
 
 
 def verify_legs(legs: Sequence[tuple[NoteLeg, int]]) -> list[Reason]:
-    """Verify legs, each with its units entering minus leaving. Return OK or the reason for refusing each."""
+    """Verify (leg, units entering the pool less units leaving it) pairs. Return OK or the reason for refusal for
+    each.
+    """
     return [reason for reason, _ in verdicts_of(legs)]
 
 
 def verdicts_of(legs: Sequence[tuple[NoteLeg, int]]) -> list[tuple[Reason, tuple[bytes, ...]]]:
-    """As ``verify_legs``, with the commitments of the outputs of each valid leg."""
+    """Verify legs as ``verify_legs`` does, and also return the commitments of each valid leg's new notes."""
     proofs = [_proofs_of(leg) for leg, _ in legs]
     digests = [_digest(each, *leg) for each, leg in zip(proofs, legs, strict=True)]
     found = {digest: verdict for digest in digests if (verdict := _verdicts.get(digest))}

@@ -122,7 +122,10 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def exposure(read: Reading) -> Iterator[Receivable]:
-    """Yield the units behind each pool's notes, under its keeper. Their owners are hidden, and trade without credit."""
+    """Yield the holdings of each pool's account as exposure to its keeper.
+
+    The owners of the notes are hidden, and trade without credit.
+    """
     for key, _ in read.books.rows(Pool):
         account, keeper = pool_account(key[1:17]), keeper_of(read.books, key[1:17])
         if read.scope.may_read_any((keeper, account)):

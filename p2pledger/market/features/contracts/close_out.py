@@ -66,7 +66,7 @@ def _has_begun(row: ContractRow, contract: Contract, state: State) -> bool:
 def _outstanding(
     books: Books, place: BlockContext, row: ContractRow, contract: Contract, today: int, rate_day: int
 ) -> Counter[bytes]:
-    """Return the amounts that are owed but not yet due, signed for the side ``by``."""
+    """Return a contract's amounts that are owed but not yet due, by asset: positive if the side ``by`` receives."""
     state, exact = State.decode(row.state), Counter[str]()
     if state.time < (contract.terms.purchaseDate or 0):
         return Counter()
@@ -219,7 +219,9 @@ def _balance(
 
 
 def _money_among(books: Books, balance: Mapping[bytes, int]) -> bytes:
-    """Return the only money in a balance, in which prices are read; empty if it has none or several."""
+    """Return the only money among the assets of a balance, or b"" if there are none or several. Prices are read in
+    it.
+    """
     monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
     return monies[0] if len(monies) == 1 else b""
 

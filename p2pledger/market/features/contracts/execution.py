@@ -162,7 +162,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
 
 
 def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
-    """Return the row after the contract's next events, with their payments, which are payable from ``asked_ms``."""
+    """Return a contract's row after its next events, with their payments open. These are payable from ``asked_ms``."""
     before = State.decode(row.state)
     events, state = contract.step(before)
     books.told.append(Note(row.terms.id, events))
@@ -202,13 +202,19 @@ def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: 
 
 
 def _is_prepaid(books: Books, row: ContractRow, contract: Contract) -> bool:
-    """Return whether this is the last payment and margin covers it, so that the payer does not need the money twice."""
+    """Return whether the open payment is the last one of a contract with a margin agreement.
+
+    Margin then covers the payment, so the payer does not need the money twice.
+    """
     has_margin = books.row(MarginRow, MarginRow.key(row.terms.id)) is not None
     return has_margin and contract.due_after(State.decode(row.state)) is None
 
 
 def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
-    """Run ``_collect``. If a backlog delayed the task, run it again with the delay added to the late sides' clocks."""
+    """Try a contract's open payments with ``_collect``, and return the cost.
+
+    If they stay late and a backlog delayed the task, try again with that delay added to the late sides' clocks.
+    """
     mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
     cost = _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))
@@ -223,7 +229,9 @@ def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 
 
 def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Contract) -> int:
-    """Make the open payments, or apply each side's deadlines. Return the cost beyond that of the terms."""
+    """Make a contract's open payments, or apply each late side's deadlines. Return the cost beyond evaluating the
+    terms.
+    """
     mark, unconverted = books.mark(), row.owed
     amounts, cost, is_assigned = with_proceeds(books, place, row, row.owed_to_by())
     row, calendar = row.owing(place, amounts), calendar_of(books, contract.terms)
@@ -272,7 +280,10 @@ def _end_early(
     contract: Contract,
     defaulter: bytes,
 ) -> None:
-    """Close out ``charged``, the row with its penalties. If that is blocked, roll back to ``mark`` and record why."""
+    """Close out a contract. ``charged`` is its row with the penalties added.
+
+    If the close-out is blocked, roll back to ``mark``, record the reason and schedule a retry.
+    """
     try:
         status, blocked = ContractStatus.LATE, wind_up(books, place, charged, contract, defaulter)
     except InvalidInput as error:
@@ -305,7 +316,11 @@ def _settle(books: Books, place: BlockContext, row: ContractRow, contract: Contr
 
 
 def _is_barred(books: Books, place: BlockContext, row: ContractRow, owed: Owed) -> bool:
-    """Return whether a reorganisation has left a payment in rights without a price, or in a restricted successor."""
+    """Return whether a payment is impossible after a reorganisation.
+
+    That is so if it is owed in lapsed rights that have no price, or in a successor asset whose rules forbid the
+    delivery.
+    """
     if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and row.is_successor(books, owed.asset):
         try:
             require_deliverable(books, owed.asset, owed.payer, row.other(owed.payer))

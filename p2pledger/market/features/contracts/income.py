@@ -25,7 +25,7 @@ def _is_security(books: Books, asset: bytes) -> bool:
 
 
 def with_deliveries(books: Books, place: BlockContext, row: ContractRow, amounts: Mapping[bytes, int]) -> ContractRow:
-    """Return the row with the securities among a new payment, whose amounts count the units of the terms."""
+    """Return the row with ``deliveries`` set to the securities among ``amounts``, in the units that the terms count."""
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return row
     securities = {asset: amount for asset, amount in amounts.items() if _is_security(books, asset)}

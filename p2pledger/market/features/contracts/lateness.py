@@ -39,7 +39,7 @@ from p2pledger.primitives.reasons import Reason
 _SHORT: Final = frozenset(
     {Reason.INSUFFICIENT_FREE, Reason.INSUFFICIENT_ALLOCATION, Reason.ORDER_STOPS, Reason.TRANSFER_RESTRICTED}
 )
-"""The refusals that are the payer's fault."""
+"""The refusal reasons that are the payer's fault."""
 _BLOCKED: Final = int(AssetFlag.QUARANTINED | AssetFlag.UNAPPROVED | AssetFlag.ORDERED)
 _YEAR_DAYS: Final = 365
 
@@ -116,8 +116,9 @@ def is_blocked(books: Books, asset: bytes) -> bool:
 
 
 def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool = False) -> int:
-    """Return the time since the start of a stop, or of an outage of over an hour, that delayed a task due at
-    ``due_ms``.
+    """Return the milliseconds since the start of the interruption that delayed a task due at ``due_ms``, or 0.
+
+    An interruption is a market-wide stop, or an outage of over an hour.
 
     ``has_time`` means that the deadline is not imminent. A task that falls due after the stop then gets no allowance,
     since every such task would add another.
@@ -129,7 +130,10 @@ def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool 
 
 
 def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
-    """Return how late a task that was due at ``due_ms`` runs, in a backlog or after over an hour; else 0."""
+    """Return the milliseconds by which a task due at ``due_ms`` is late, if there is a backlog or they exceed an hour.
+
+    Otherwise return 0.
+    """
     if not due_ms or not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return 0
     late_ms = max(0, place.time_ms - due_ms)
@@ -139,7 +143,9 @@ def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
 
 
 def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: int) -> ContractRow:
-    """Set both clocks for a new payment. A side that was still late with the previous one starts with that delay."""
+    """Start both sides' lateness clocks for a new payment. A side that was late with the previous one keeps that
+    delay.
+    """
     before = {each.account: each.time_ms for each in row.clocks}
     clocks = [
         Clock(side, max(due_ms, before.get(side, 0)), outage_ms(books, place, due_ms) > 0)
@@ -149,7 +155,7 @@ def start_clocks(books: Books, place: BlockContext, row: ContractRow, due_ms: in
 
 
 def advance_clocks(books: Books, place: BlockContext, row: ContractRow) -> ContractRow:
-    """Add the time since the last attempt, less the delay of this one, to the clocks that were running."""
+    """Advance the running lateness clocks by the time since the last attempt to pay, less the delay of this attempt."""
     lost_ms = outage_ms(books, place, row.next_ms)
     run_ms = max(0, place.time_ms - row.tried_ms - delay_ms(books, place, row.next_ms))
     clocks = [

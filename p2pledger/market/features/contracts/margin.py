@@ -179,7 +179,10 @@ def _give_back(books: Books, place: BlockContext, terms: AgreeMargin, side: byte
 
 
 def _is_short(books: Books, place: BlockContext, terms: AgreeMargin, side: bytes, amount: int) -> bool:
-    """Pledge free money. Return whether that failed by the side's own fault, which a quarantine of the money is not."""
+    """Try to pledge a side's free money as margin, and return whether that failed by the side's own fault.
+
+    A quarantine of the money is not its fault.
+    """
     spot = Spot(Bucket.PLEDGED, terms.contract)
     movement = Movement(terms.money, side, FREE_SPOT, side, spot, amount, Cause.OWNER, 0)
     try:

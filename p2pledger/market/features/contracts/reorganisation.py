@@ -30,7 +30,10 @@ def _accept_outturns(books: Books, place: BlockContext, change: Change, key: byt
 
 
 def _list_outturns(books: Books, place: BlockContext, change: Change, key: bytes, row: Pledged) -> None:
-    """List the outturns before they arrive, so that no valuation, default or end of the contract misses them."""
+    """Record the outturns of collateral as pledged before they arrive.
+
+    Otherwise a valuation, a default or the end of the contract could miss them.
+    """
     if key[65:81] == change.asset:
         for asset in change.others:
             books.put(

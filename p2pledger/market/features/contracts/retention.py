@@ -24,7 +24,9 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 _CAUSES: Final = (DebtCause.CONTRACT, DebtCause.COLLATERAL)
 _MAX_ASSETS: Final = 64
-"""The most assets that are searched for a side's debts. With debts in more, its contracts do not retire."""
+"""The limit on assets that are searched for a side's debts. The contracts of a side with debts in more do not
+retire.
+"""
 
 
 def _assets_owed(books: Books, debtor: bytes) -> list[bytes]:

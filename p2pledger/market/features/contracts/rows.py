@@ -55,7 +55,7 @@ class Owed(Formed):
     payer: bytes
     amount: int
     excess: Annotated[bytes, since(5)] = b""
-    """The part that ``amount`` cannot hold, big-endian."""
+    """The part of the payment that does not fit in the 64 bits of ``amount``, big-endian."""
 
     @property
     def total(self) -> int:
@@ -116,15 +116,21 @@ class ContractRow(PartRow):
     """Both sides' clocks at ``tried_ms``, the last attempt to pay."""
     tried_ms: Annotated[int, since(5)] = 0
     blocked: Annotated[str, since(5)] = ""
-    """Why the close-out waits: a missing price or rate if the status is ``UNTOLD``, else collateral that may not be
-    moved.
+    """The obstacle that delays the close-out.
+
+    It is a missing price or rate if the status is ``UNTOLD``, and otherwise collateral that may not be moved.
     """
     is_continued: Annotated[bool, since(5)] = False
     """Whether a calendar change moved the contract's latest events to a time whose payments were already made."""
     basis_ms: Annotated[int, since(5)] = 0
-    """The time as of which the terms count units; 0 if no asset that they name was ever reorganised."""
+    """The reference time for quantities in the terms, which later reorganisations convert.
+
+    It is 0 if no asset in the terms was ever reorganised.
+    """
     deliveries: Annotated[tuple[Owed, ...], since(6)] = ()
-    """The securities among ``owed`` as its terms count them, for market claims (``income.py``)."""
+    """The securities among the open payments, in the units that the terms count. Market claims use them
+    (``income.py``).
+    """
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
         """Return the contract's terms and pending events under today's calendar.
@@ -139,7 +145,10 @@ class ContractRow(PartRow):
     def in_present_units(
         self, books: Books, amounts: Mapping[bytes, int], place: BlockContext | None = None
     ) -> Counter[bytes]:
-        """Convert amounts that its terms compute into today's units. Lapsed rights have a value only with ``place``."""
+        """Convert amounts from the units of the contract's terms into today's units.
+
+        Lapsed rights are replaced by their value only if ``place`` is given.
+        """
         if not self.basis_ms:
             return Counter(amounts)
         found = Counter[bytes]()
@@ -155,8 +164,9 @@ class ContractRow(PartRow):
         return bool(self.basis_ms) and asset not in named_assets(self.decoded_terms())
 
     def is_successor(self, books: Books, asset: bytes) -> bool:
-        """Return whether an asset has replaced units that the contract promised. Never for a loan, whose lender gets
-        units back.
+        """Return whether a reorganisation has put ``asset`` in place of units that the contract promised.
+
+        This is never so for a loan, whose lender only gets units back.
         """
         if not self._is_unnamed(asset) or (terms := self.decoded_terms()).contractType in LOANS:
             return False
@@ -171,7 +181,10 @@ class ContractRow(PartRow):
         )
 
     def known_progress(self, books: Books, place: BlockContext) -> bytes:
-        """Return ``progress`` for a projection. For a row of version 4 it is the one that its next task will record."""
+        """Return the record of executed events that a projection needs.
+
+        A row of rules version 4 has no ``progress``, so compute the one that its next task will store.
+        """
         if self.progress or self.ended_ms or not place.has(Gate.EVENTS_HAPPEN_ONCE):
             return self.progress
         try:
@@ -202,7 +215,7 @@ class ContractRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ContractOf(PartRow):
-    """The index of contracts by account. The key holds all its data."""
+    """The index of contracts by account. The row is empty, because its key holds all the data."""
 
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 2
@@ -216,7 +229,7 @@ class Pledged(PartRow):
     kind: ClassVar[int] = 3
 
     is_outturn: Annotated[bool, since(6)] = False
-    """Whether a reorganisation of other collateral has put the asset there."""
+    """Whether the pledged asset came from a reorganisation of other collateral."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,7 +249,7 @@ class MarginRow(PartRow):
     default_day: int = 0
     untold: str = ""
     blocked: Annotated[str, since(5)] = ""
-    """Why the close-out waits: collateral that may not be transferred."""
+    """The obstacle that delays the close-out, if some collateral may not be transferred."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible assets, which count as collateral too."""
 
@@ -263,7 +276,10 @@ def pledges_of(books: Books, identifier: bytes) -> Iterator[tuple[bytes, bytes, 
 
 
 def is_pledged_outturn(books: Books, identifier: bytes, account: bytes, asset: bytes) -> bool:
-    """Return whether collateral stems from a reorganisation. Version 5 noted that only under a margin agreement."""
+    """Return whether pledged collateral came from a reorganisation.
+
+    Rules version 5 recorded that fact only in the margin agreement, so both rows are read.
+    """
     pledged = books.row(Pledged, Pledged.key(identifier, account, asset)) or Pledged()
     margin = books.row(MarginRow, MarginRow.key(identifier))
     return pledged.is_outturn or (margin is not None and any(each.asset == asset for each in margin.received))

@@ -61,7 +61,10 @@ __all__ = ["RULES"]
 _TYPES: Final = frozenset(
     {"PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "FXOUT", "OPTNS", "FUTUR", "SWPPV", "SWAPS", "CAPFL"}
 )
-"""The ACTUS types that two parties can agree. Collateral is pledged instead, and cash and shares are plain holdings."""
+"""The ACTUS contract types that two parties can agree.
+
+The types for collateral, cash and shares are left out: the ledger has pledges and plain holdings for these.
+"""
 _MOST_PLEDGES: Final = 16
 """The limit on pledges of both sides together, since all of them move when a contract ends."""
 

@@ -57,16 +57,19 @@ RETRY_MS: Final = 3_600_000
 """The interval between attempts to make a payment or to read a missing price."""
 LOANS: Final = frozenset({"PAM", "LAM", "NAM", "ANN", "LAX", "CLM"})
 _COST: Final = 8
-"""The base cost of a contract's task, in settled legs. Its schedule is computed again on each run."""
+"""The base cost of a contract's task, counted in settled legs. Each run computes the contract's schedule again."""
 _EVENTS_OF_COST: Final = 16
-"""The number of scheduled events that add one settled leg to that cost."""
+"""The number of events in a contract's schedule that add the cost of one settled leg to its task."""
 _MOST_EVENTS: Final = 1_000
 _MAX_REOPENED_DAYS: Final = 10
-"""The longest run of former holidays that ``_as_executed`` looks for."""
+"""The most consecutive days that ``_as_executed`` tries as holidays which were later withdrawn."""
 
 
 _MAX_MOVED_DAYS: Final = 31
-"""How many days holidays added later may move a fixing back. Published values are retained that much longer."""
+"""The most days by which holidays that are added later may move a fixing back.
+
+Published values are retained that much longer.
+"""
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
@@ -84,7 +87,7 @@ def named_assets(terms: Terms, without: str = "") -> list[bytes]:
 
 
 def recorded_rules(place: BlockContext) -> int:
-    """Return the ``rules_version`` for the row of a contract or bond that is agreed now; 0 while rows record none."""
+    """Return the rules version to store in a new contract or bond; 0 before ``Gate.CONTRACTS_KEEP_THEIR_RULES``."""
     return place.rules_version if place.has(Gate.CONTRACTS_KEEP_THEIR_RULES) else 0
 
 
@@ -160,7 +163,9 @@ def resumed(
 
 
 def _as_executed(build: Callable[[int], Contract], state: State) -> Contract:
-    """Return the schedule that led to a state of version 4. ``build`` takes the ``closed_days`` of ``running``.
+    """Return the contract with the schedule that led to a state stored under rules version 4.
+
+    ``build`` makes a contract from the argument ``closed_days`` of ``running``.
 
     If the state's last event does not match the schedule, a holiday that had moved it earlier may have been withdrawn
     under that version. Under SCMF and SCMP the state does not show in which direction an event was moved.
@@ -176,7 +181,7 @@ def _as_executed(build: Callable[[int], Contract], state: State) -> Contract:
 
 
 def recorded_progress(contract: Contract, state: State) -> bytes:
-    """Return the ``progress`` for the row of a contract or bond; empty while rows record none."""
+    """Return the record of executed events to store in a contract or bond; empty under rules that store none."""
     return progress_of(contract, state) if contract.is_resumed else b""
 
 
@@ -210,7 +215,7 @@ def needs_of_terms(
     rules_version: int,
     exercised: int = 0,
 ) -> Iterator[Need]:
-    """Yield the first day for which a running contract or bond may read each of its publishers."""
+    """Yield, for each publisher of a running contract or bond, the first day whose values must be retained."""
     if not agreed.publishers:
         return
     state = State.decode(encoded_state)
@@ -248,7 +253,10 @@ def end_of(moment: int, period: Cycle | None) -> int:
 
 
 def faults_of_terms(place: BlockContext) -> tuple[type[Exception], ...]:
-    """Return the errors that say that accepted terms cannot be computed. Any other is a bug, and parks the task."""
+    """Return the exception types which mean that accepted terms cannot be computed.
+
+    Any other exception is a bug, and parks the task.
+    """
     return (InvalidInput,) if place.has(Gate.FAULTS_END_NO_CONTRACT) else FAULTS
 
 

@@ -177,7 +177,7 @@ def next_step(read: Reading, row: ContractRow) -> tuple[str, set[bytes], str]:
 
 
 def _deadlines(read: Reading, row: ContractRow) -> str:
-    """Say when each late side runs out of time, if its clock does not stop before."""
+    """Describe when each late side's deadlines expire, assuming that it stays at fault."""
     terms = Terms.decode(row.terms.terms)
     last_day = day_of(end_of(end_of(row.owed_at, terms.gracePeriod), terms.delinquencyPeriod))
     end_ms = calendar_of(read.books, terms).time_ms(last_day, 0)

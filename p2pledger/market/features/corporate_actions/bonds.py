@@ -81,7 +81,7 @@ _NO_PENALTY: Final = ("delinquencyPeriod", "delinquencyRate")
 STALLED: Final = "its next payment cannot be calculated, or is too large"
 """The value of ``BondRow.untold`` for a bond that waits for new terms."""
 _FINEST: Final = 10**9
-"""The largest denominator of the payment for ``per`` units."""
+"""The limit on the denominator of a bond's payment for ``per`` units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,7 +222,10 @@ def is_bond_timer(identifier: bytes) -> bool:
 
 
 def service_late_bond(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Serve a bond's timer. During a conversion it waits until the register reopens, which sets it again."""
+    """Run a bond's overdue task because its timer was reached.
+
+    Do nothing while a reorganisation converts the bond: the timer is set again when the register reopens.
+    """
     return 1 if reference[:16] in converting_assets(books) else service_bond(books, place, reference, is_late=True)
 
 

@@ -43,7 +43,9 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def _booked(block: ExecutedBlock, movement: Movement, booking: Booking) -> Explanation:
-    """Explain a reorganisation's movement with old units, new units, fraction and price, to check cash in lieu."""
+    """Explain a reorganisation's movement with old units, new units, fraction and price, so that a holder can check the
+    cash in lieu.
+    """
     terms, credit = booking.terms, booking.credit
     if (key := (Booking, terms.by, terms.salt)) not in block.memo:  # A block has hundreds of one action.
         kind = BusinessCause[terms.kind.name]

@@ -146,7 +146,8 @@ def withdraw_for_order(books: Books, place: BlockContext, reference: bytes) -> N
 
 
 def reduce_for_order(books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int) -> bool:
-    """Free only the part of an election that a regulatory order takes, and return whether that was done.
+    """Reduce an election by the units that a regulatory order takes. Return False if it must be withdrawn whole
+    instead.
 
     After the record date the holder may be unable to elect again, so the rest of the election stays.
     """

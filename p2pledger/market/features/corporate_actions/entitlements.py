@@ -35,7 +35,8 @@ from p2pledger.primitives.market.actions import AnnounceAction, Rounding
 
 READING_COST: Final = 2
 MOVING_COST: Final = 4
-"""Costs in ``due_per_block``: of a holder who is only counted, recorded or deleted, and of one whose units move.
+"""The cost, against ``due_per_block``, of one holder whose units move. ``READING_COST`` is the cost of a holder who is
+only counted, recorded or deleted.
 
 A large action fills every block for a while, and all other transactions wait for that work. By default it is 256
 payments or conversions, which take a validator about as long as the block's consensus does.
@@ -48,7 +49,9 @@ def cost_of(place: BlockContext, holders: int, each: int) -> int:
 
 
 def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
-    """Record the holders after ``recorded_to``. Return the action for the caller to store, and their number."""
+    """Record an action's next holders, after ``recorded_to``. Return the action, for the caller to store, and the
+    number of holders.
+    """
     asset, ratio = row.terms.asset, core_ratio(Fraction(*income_per_unit(row.terms)), row.terms.rounding)
 
     def in_python(most: int) -> int:
@@ -74,7 +77,9 @@ def record_next(books: Books, identifier: bytes, row: ActionRow, limit: int) -> 
 
 
 def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, limit: int) -> tuple[ActionRow, int]:
-    """Pay the holders after ``paid_to``. Return the action for the caller to store, and their number."""
+    """Pay an action's next holders, after ``paid_to``. Return the action, for the caller to store, and the number of
+    holders.
+    """
     terms, spot = row.terms, Spot(Bucket.PAID_IN, identifier)
     money, payer, ratio = terms.money, terms.by, core_ratio(Fraction(*income_per_unit(terms)), terms.rounding)
 
@@ -132,7 +137,10 @@ def next_entitled(books: Books, identifier: bytes, row: ActionRow, limit: int) -
 
 
 def entitlement(terms: AnnounceAction, entitled: Entitled, *, is_exact: bool) -> int:
-    """Return the amount due to a customer, or to an account for itself. Only an exact one may exceed 64 bits."""
+    """Return the amount due to an omnibus customer, or to an account for its own units.
+
+    The amount may exceed 64 bits only with ``is_exact``.
+    """
     if not is_exact:
         if entitled.customer:
             return part_for(terms, entitled.units)

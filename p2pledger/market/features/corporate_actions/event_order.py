@@ -61,7 +61,9 @@ def has_timer(books: Books, identifier: bytes, row: ActionRow) -> bool:
 
 
 def is_parked(books: Books, identifier: bytes, row: ActionRow) -> bool:
-    """Return whether a record date has faulted, and waits for its own task."""
+    """Return whether ending a record date has faulted, so that the record date waits for a scheduled task of its
+    own.
+    """
     return is_scheduled(books, row.record_ms, DueKind.RECORD_DATE, identifier)
 
 
@@ -72,7 +74,9 @@ def elections_end_ms(books: Books, row: ActionRow) -> int:
 
 
 def securities_in(books: Books, identifier: bytes, row: ActionRow) -> list[bytes]:
-    """Return the securities of which a record date is an event."""
+    """Return the securities that an action's record date affects: its asset, and those that a reorganisation pays
+    out.
+    """
     if row.terms.kind is ActionKind.REORGANISATION:
         return securities_of(books, require_reorganisation(books, identifier).terms)
     return [row.terms.asset]
@@ -129,7 +133,7 @@ def earlier_events(books: Books, identifier: bytes, row: ActionRow) -> Iterator[
 
 
 def is_held(books: Books, identifier: bytes, row: ActionRow) -> bool:
-    """Return whether a record date that has passed cannot end yet."""
+    """Return whether a record date that has passed must wait for an earlier event of its securities before it ends."""
     closure = books.row(Closure, Closure.key(row.terms.asset))
     # Rules version 5 may have begun a later reorganisation first.
     if closure is not None and not closure.is_held:
@@ -192,7 +196,10 @@ def release(books: Books, place: BlockContext, asset: bytes) -> None:
 
 
 def release_if_free(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Release a held register if one of its record dates waits for nothing, as after a deferred seizure."""
+    """Restore the timers of a closed register if one of its held record dates has nothing left to wait for.
+
+    That happens after a deferred seizure, for example.
+    """
     closure = books.row(Closure, Closure.key(asset))
     for identifier, row in _passed(books, place, asset) if closure and closure.is_held else ():
         has_turn = has_timer(books, identifier, row) or is_parked(books, identifier, row)

@@ -33,7 +33,10 @@ _ROWS_PER_COST: Final = 32
 
 
 def _followers_of(catalogue: Catalogue, place: BlockContext, stage: Stage) -> list[Follower[Any]]:
-    """Return the followers of a stage. An upgrade only appends to them, because it may come in mid-stage."""
+    """Return the followers that update other features' rows in one stage of a reorganisation.
+
+    Those of later rules versions come last, because an upgrade may take effect in the middle of a stage.
+    """
     followers = (each for each in catalogue.reorganisation if isinstance(each, Follower) and each.stage is stage)
     in_force = (each for each in followers if each.gate is None or place.has(each.gate))
     return sorted(in_force, key=lambda each: each.gate.since if each.gate else 0)
@@ -47,7 +50,9 @@ def _index_for(catalogue: Catalogue, kind: type[Row], prefix: bytes) -> Index[An
 def _candidates(
     catalogue: Catalogue, books: Books, place: BlockContext, follower: Follower[Any], row: Reorganisation, limit: int
 ) -> Generator[tuple[bytes, bytes], None, None]:
-    """Yield the follower's next encoded rows: those that its kind's index by asset lists, or else all of them."""
+    """Yield the next encoded rows that a follower must visit. Use an index by asset if there is one, else scan all
+    rows.
+    """
     kind, asset, parent = follower.row, row.terms.asset, place.parent
     prefix = follower.prefix(asset) if follower.prefix else kind.prefix() if issubclass(kind, PartRow) else b""
     index = None if asset in prefix else _index_for(catalogue, kind, prefix)

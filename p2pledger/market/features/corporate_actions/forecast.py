@@ -120,14 +120,17 @@ def _income(read: Reading, forecast: UnitsForecast, row: ActionRow, accounts: It
 
 
 def _still_to_pay(forecast: UnitsForecast, row: ActionRow) -> int:
-    """Return the entitlements that are neither paid nor obligations. Before the record date it is an estimate."""
+    """Return the total that an action has yet to pay, without the amounts that have become obligations.
+
+    Before the record date it is an estimate.
+    """
     if row.terms.kind is ActionKind.REDEMPTION or row.status < ActionStatus.RECORDED:
         return payable(row.terms, forecast.supply())
     return row.total_due - int.from_bytes(row.served, "big") if row.total else row.due - row.paid
 
 
 def _goes_to_receiver(row: ActionRow, trade_day: int, settle_day: int) -> bool:
-    """Return whether an open trade entitles its receiver, as the holder of record or through a market claim."""
+    """Return whether an action's payment goes to an open trade's receiver, as holder of record or by a market claim."""
     if row.terms.kind is ActionKind.REDEMPTION:
         return not row.ended_ms and settle_day <= row.terms.payment_day
     return brings_claim(replace(row, status=ActionStatus.RECORDED), trade_day, settle_day, row.record_ms)

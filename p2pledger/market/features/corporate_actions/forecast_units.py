@@ -21,7 +21,10 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 
 class UnitsForecast:
-    """Converts present units by ``earlier``, the preceding reorganisations other than tenders with limits."""
+    """Forecasts the units on which an action will pay, by applying the reorganisations that precede it.
+
+    Tenders with a minimum or maximum quantity are left out.
+    """
 
     def __init__(self, read: Reading, action: ActionRow) -> None:
         self._read, self._asset, books = read, action.terms.asset, read.books
@@ -67,14 +70,16 @@ class UnitsForecast:
         return min(max(read.books.holding(self._asset, account).total + gained[self._asset], 0), U64_MAX)
 
     def traded(self, asset: bytes, units: int) -> int:
-        """Return the units of the action's asset that a claim to ``units`` of ``asset`` will have become."""
+        """Return the units of the action's asset that ``units`` of ``asset`` become through the earlier
+        reorganisations.
+        """
         amounts = Counter({asset: units})
         for _, change in self.earlier:
             _convert(amounts, change)
         return amounts[self._asset]
 
     def claimed(self, units: int) -> int:
-        """Return the units that a market claim on the action will count."""
+        """Return the units that a market claim on the action will count, for a trade of ``units`` today."""
         return self.traded(self._asset, units) if self._read.place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else units
 
     def supply(self) -> int:

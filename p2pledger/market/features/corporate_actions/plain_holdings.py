@@ -29,8 +29,10 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 
 
 class Run(NamedTuple):
-    """The result of one run of the core: the number of ``holdings`` up to ``mark``, their old ``units``, and the sums
-    of their other ``credits``.
+    """The result of converting or counting one batch of holdings in the core.
+
+    ``mark`` is the cursor after the batch, ``holdings`` their number, ``units`` their old units, and ``credits`` the
+    totals of the other assets that they receive.
     """
 
     mark: bytes
@@ -40,7 +42,7 @@ class Run(NamedTuple):
 
 
 class _Column(NamedTuple):
-    """One of ``Change.credits``: whole units at a ratio, or the money for the fraction of ``term``."""
+    """One outturn as the core computes it: whole units at ``ratio``, or the cash in lieu of a fraction of ``term``."""
 
     asset: bytes
     ratio: Fraction
@@ -74,7 +76,9 @@ class PlainHoldings:
         return outturns
 
     def exchange(self, books: Books, branch: core.Branch, mark: bytes, limit: int, *, only_counts: bool) -> Run:
-        """Count or convert up to ``limit`` plain holdings after the position with this mark."""
+        """Convert up to ``limit`` plain holdings after the cursor ``mark``, or with ``only_counts`` add up their
+        outturns.
+        """
         change, payer = self._change, self._change.terms.by
         if not self._outturns or not (only_counts or self._is_unguarded(books)):
             return Run(mark)

@@ -27,11 +27,14 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 _FREE: Final = b"\0" + NOBODY
 _CUSTOMER, _LOCK, _ENCUMBRANCE = b"\1", b"\2", b"\3"
 _MERGING: Final = (Bucket.FREE, Bucket.ESCROWED, Bucket.COMMITTED, Bucket.PAID_IN)
-"""The free units, and the buckets of the business that a reorganisation cancels."""
+"""The buckets whose units merge into one position when a reorganisation cancels open business, including FREE."""
 
 
 class Position(NamedTuple):
-    """Units of an account in one spot, or a customer's share of its free units. ``mark`` orders the positions."""
+    """Units that are converted together: those of an account in one spot, or a customer's share of its free units.
+
+    ``mark`` is the position's sort key.
+    """
 
     mark: bytes
     spot: Spot
@@ -44,7 +47,9 @@ class Position(NamedTuple):
 
 
 class Booking(NamedTuple):
-    """The purpose of a movement, for statements: ``old`` units became ``new`` ones, or brought this ``credit``."""
+    """Describes a reorganisation's movement for statements: ``old`` units became ``new`` units, or earned
+    ``credit``.
+    """
 
     terms: AnnounceReorganisation
     old: int
@@ -53,7 +58,7 @@ class Booking(NamedTuple):
 
 
 def positions_after(books: Books, asset: bytes, mark: bytes) -> Iterator[Position]:
-    """Yield the positions after the one with this mark, or all. Each holding has at least one."""
+    """Yield the positions in an asset after the sort key ``mark``, or all of them. Each holding has at least one."""
     has_shares = not books.is_empty(Table.BENEFICIARIES)
     if mark:
         yield from _beside_free(books, asset, mark[:32], mark[32:])
@@ -96,7 +101,7 @@ def free_position(account: bytes, units: int) -> Position:
 
 
 class Margin:
-    """Counts the extra funding that positions may need once resting business is cancelled. Add positions in order.
+    """Computes the extra funding that a reorganisation may need after it cancels open business. Add positions in order.
 
     Cancelling merges an account's reserved units with its free ones, so that fractions add up to whole units. A
     committed position may also split, because the units of its open trades stay. In a partial call, any of this shifts
@@ -124,7 +129,7 @@ class Margin:
 
 
 def convert(books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]) -> None:
-    """Replace a position by its credits, in its spot."""
+    """Replace a position's units by its outturns (``credits``), which stay in the same spot."""
     asset, account, customer = change.asset, position.account, position.customer
     old, new = position.units, credits[0].amount
     if customer and new < old:
@@ -147,7 +152,10 @@ def restatement(change: Change, position: Position, new: int) -> Movement:
 
 
 def delivery(change: Change, position: Position, new: int, credit: Credit) -> Movement:
-    """Return the movement of a credit from the funding to a position that becomes ``new`` units."""
+    """Return the movement that pays one outturn from the action's funding to a position.
+
+    ``new`` is the position's units after the conversion, for statements.
+    """
     purpose = Purpose(Booking(change.terms, position.units, new, credit), change.id)
     route = change.terms.by, Spot(Bucket.PAID_IN, change.id), position.account, position.spot
     return Movement(credit.asset, *route, credit.amount, Cause.SETTLEMENT, 0, purpose)
@@ -156,7 +164,7 @@ def delivery(change: Change, position: Position, new: int, credit: Credit) -> Mo
 def pay_credits(
     books: Books, place: BlockContext, change: Change, position: Position, credits: Sequence[Credit]
 ) -> None:
-    """Deliver all credits but the first from the funding."""
+    """Pay a position its outturns from the action's funding. The first credit is the asset itself, and is skipped."""
     for credit in credits[1:]:
         if credit.amount and place.has(Gate.ONE_COMMIT_POINT):
             credit = _funded_part(books, place, change, position, credit)
@@ -186,7 +194,10 @@ def _funded_part(books: Books, place: BlockContext, change: Change, position: Po
 
 
 def follow_seizures(books: Books, place: BlockContext, change: Change, key: bytes, row: LateSeizures) -> None:
-    """Convert the notes of seizures in the closed register. Undo a later one in the outturns of a spin-off."""
+    """Convert the quantities noted for seizures that were made while the register was closed.
+
+    For a seizure dated after a spin-off, return the spin-off's outturns to the former holder.
+    """
     books.put(LateSeizures, key, None)
     later = {x for x in row.notes if not x.takes_all and is_spun_off_by(books, change.terms, x.order_ms)}
     for asset in (change.asset, *change.others):
@@ -198,7 +209,10 @@ def follow_seizures(books: Books, place: BlockContext, change: Change, key: byte
 
 
 def _pass_back(books: Books, place: BlockContext, change: Change, seized: Seized, credit: Credit) -> None:
-    """Give a former holder its outturn. The order's target owes the part that it does not have free."""
+    """Return an outturn of seized units to their former holder.
+
+    The target of the seizure pays it from free units, and owes any remainder.
+    """
     asset, source, holder = credit.asset, seized.target, seized.account
     if seized.customer:
         credit_customer(books, holder, asset, seized.customer, credit.amount)

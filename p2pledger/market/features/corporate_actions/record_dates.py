@@ -69,7 +69,10 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 
 MAX_STEPS: Final = 1_024
-"""The work limit per block at record dates. Netting pay-outs, seizures and corporate actions each get this much."""
+"""The limit on steps that one block takes when record dates end.
+
+It applies separately to netting pay-outs, to seizures and to corporate actions.
+"""
 _PutOff: TypeAlias = Callable[[Books, BlockContext, bytes, ActionRow], bool]
 
 
@@ -118,7 +121,10 @@ def _passed_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
 
 
 def _serve_timer(books: Books, place: BlockContext, key: bytes) -> int:
-    """Process the first timer, or one with the same time that takes precedence."""
+    """Process the timer of a bond or a record date, and return the cost.
+
+    If an earlier event of the same securities also has a timer, process that event instead.
+    """
     identifier = key[9:41]
     if is_bond_timer(identifier):
         books.put(RecordDay, key, None)
@@ -130,7 +136,7 @@ def _serve_timer(books: Books, place: BlockContext, key: bytes) -> int:
 
 
 def _end(books: Books, place: BlockContext, identifier: bytes, row: ActionRow, put_off: _PutOff | None = None) -> int:
-    """End or hold one record date, and return the cost."""
+    """End one record date, or make it wait for earlier events. Return the cost."""
     asset, is_reorganisation = row.terms.asset, row.terms.kind is ActionKind.REORGANISATION
     books.put(RecordDay, timer_key(row.record_ms, identifier), None)
     if row.is_for_vote:
@@ -206,10 +212,10 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
 
 
 def _put_off(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> bool:
-    """In rules version 5: postpone a reorganisation's record date if a market-wide stop hits it and holders have to
-    act.
+    """Postpone a reorganisation's record date if it falls in a market-wide stop and holders have to act.
 
-    The date stays if another action depends on it. For that case, elections remain open during a stop.
+    Return whether it was postponed. Only rules version 5 does this. The date stays if another action depends on it. For
+    that case, elections remain open during a stop.
     """
     if not is_hit(books, action.record_ms):
         return False

@@ -77,12 +77,19 @@ from p2pledger.primitives.reasons import Reason
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 _MAX_WAITS: Final = 1_500
-"""In rules version 5, the attempts on a busy asset after which a reorganisation lapses. They take about a day."""
+"""The number of attempts to start on a busy asset after which a reorganisation lapses, under rules version 5.
+
+They take about a day.
+"""
 _MAX_PARKED: Final = 1_024
-"""The limit on parked tasks that are searched for those of running reorganisations."""
+"""The limit on parked tasks that are read when looking for the tasks of running reorganisations."""
 _RESUME_PAGE: Final = 1_024
 _MAX_FROZEN: Final = 512
-"""The most holdings whose outturns a freeze of all holders can hold, if the freeze comes after the commit point."""
+"""The most holdings that an asset may have for a freeze of all holders to be accepted after a reorganisation's commit
+point.
+
+Such a freeze must hold the outturns of each holding.
+"""
 
 
 def begin_conversion(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> int:
@@ -186,7 +193,10 @@ def _is_busy(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorg
 
 
 def require_room_for_freeze(books: Books, asset: bytes) -> None:
-    """Refuse a freeze of all holders that can neither stop a reorganisation nor hold the outturns still to be paid."""
+    """Refuse a freeze of all holders if a reorganisation is past its commit point and pays too many holders.
+
+    The freeze could neither stop the reorganisation nor hold all its outturns.
+    """
     for row in (require_reorganisation(books, each.action) for each in conversions(books) if each.asset == asset):
         is_paying = row.needs and row.is_counted and row.step is not Step.FUND and row.step <= Step.CONVERT_POSITIONS
         if is_paying and any(islice(books.rows(Holding, asset), _MAX_FROZEN, None)):

@@ -78,13 +78,15 @@ class Reorganisation(PartRow):
 
     @property
     def is_counted(self) -> bool:
-        """Whether ``needs`` has the outturns of all holders, or the reorganisation has ended without them."""
+        """Whether the outturns of all holders have been added up in ``needs``, or the reorganisation has ended before
+        that.
+        """
         return self.step >= Step.FUND or (self.step is Step.CANCEL and self.cancels_last)
 
 
 @dataclass(frozen=True, slots=True)
 class Election(PartRow):
-    """Keyed by ``election_id``: the units for which an account has elected an option, and its subscription money."""
+    """The units for which an account has elected an option, and its subscription money; keyed by ``election_id``."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 26

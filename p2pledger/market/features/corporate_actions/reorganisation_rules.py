@@ -48,7 +48,7 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 MAX_INVOLVED: Final = 16
 """The limit on unfinished actions that reorganise a security or pay in it."""
 _MAX_LISTED: Final = 2 * MAX_INVOLVED
-"""The same limit, including withdrawn actions that are still returning their elections."""
+"""The limit on actions listed for one security, including withdrawn ones that are still returning their elections."""
 
 
 def signers_of(books: Books, terms: AnnounceReorganisation) -> Iterator[bytes]:
@@ -172,7 +172,10 @@ def involved_in(books: Books, asset: bytes) -> list[bytes]:
 
 
 def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, record_ms: int) -> dict[bytes, ActionRow]:
-    """Return the other actions of ``involved_in``, except those whose pending record dates come after this one."""
+    """Return the other unfinished actions that reorganise a security or pay in it, by identifier.
+
+    Leave out those whose record date has not ended and is after ``record_ms``.
+    """
     others = {each: require_action(books, each) for each in involved_in(books, asset) if each != identifier}
     return {at: x for at, x in others.items() if x.status is not ActionStatus.ANNOUNCED or x.record_ms <= record_ms}
 
@@ -180,9 +183,9 @@ def not_announced_for_later(books: Books, asset: bytes, identifier: bytes, recor
 def involve(
     books: Books, asset: bytes, identifier: bytes, record_ms: int, *, is_last: bool = False, supersedes: bool = False
 ) -> None:
-    """List an action as depending on a security's units.
+    """Record that an action reorganises a security or pays in it.
 
-    Refuse it if a change of those units would come before its end.
+    Refuse the action if another reorganisation would change the security's units before the action ends.
     """
     listed = [each for each in involved_in(books, asset) if each != identifier]
     earlier = not_announced_for_later(books, asset, identifier, record_ms if supersedes else U64_MAX)
@@ -200,7 +203,7 @@ def involve(
 def pay_in(
     books: Books, place: BlockContext, terms: AnnounceReorganisation, asset: bytes, amount: int, operation: int
 ) -> None:
-    """Set aside an outturn of the announcing account."""
+    """Move an amount from the announcing account's free units into the funding of its reorganisation."""
     if asset not in paid_assets(terms):
         raise Refused(Reason.WRONG_MONEY, "it is no outturn of the action")
     spot = Spot(Bucket.PAID_IN, terms.id)

@@ -27,7 +27,7 @@ _VOLUNTARY_SKIPS: Final = frozenset(
 _CANCELLING_LAST: Final = {Step.CHECK: Step.VET_ELECTIONS, Step.FUND: Step.CANCEL, Step.CANCEL: Step.PREPARE}
 
 Progress: TypeAlias = tuple[Reorganisation, int]
-"""The row after a page of work, and the cost."""
+"""The result of one page of a step: the updated reorganisation, and the cost of the page."""
 
 
 def page_size(place: BlockContext) -> int:
@@ -49,7 +49,7 @@ def funding_in(books: Books, row: Reorganisation, asset: bytes) -> int:
 
 
 def needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
-    """Return a reorganisation whose announcing account must also provide these credits."""
+    """Return the reorganisation with these credits added to the funding that its announcing account must provide."""
     needs = Counter({each.asset: int.from_bytes(each.amount, "big") for each in row.needs})
     for credit in credits:
         needs[credit.asset] += credit.amount
@@ -57,5 +57,8 @@ def needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
 
 
 def add_needs(books: Books, identifier: bytes, credits: Iterable[Credit]) -> None:
-    """Add the credits of a claim that is not a position to the funding needs. For followers of ``Stage.FUND``."""
+    """Add to a reorganisation's required funding the outturns of a claim that is not a position.
+
+    Followers of ``Stage.FUND`` call this.
+    """
     put_reorganisation(books, needing(require_reorganisation(books, identifier), credits))

@@ -40,7 +40,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.prices import price_text
 
 _MAX_POSITIONS: Final = 1_000
-"""The positions that a forecast rounds one by one."""
+"""The limit on positions whose outturns a forecast rounds separately. Further positions are rounded as one."""
 
 
 def reorganisation(read: Reading, fields: Fields) -> ReorganisationStatus:
@@ -106,7 +106,7 @@ def _default_text(terms: AnnounceReorganisation) -> str:
 
 
 def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
-    """Return the terms, and what happens next or has happened."""
+    """Describe a reorganisation's terms, and its next step or its outcome."""
     terms, when = row.terms, time_text(end_ms := elections_end_ms(read.books, action))
     announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
     states = {"announced": announced, "converting": "the register is closed", "lapsed": LAPSED + row.lapsed}

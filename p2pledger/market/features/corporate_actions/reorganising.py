@@ -132,8 +132,9 @@ def _return_elections(books: Books, place: BlockContext, row: Reorganisation) ->
 
 
 def _share(seen: int, units: int, part: int, whole: int, start: int = 0) -> int:
-    """Return the share of ``part`` for the ``units`` that follow the first ``seen`` of ``whole``, by rounding the
-    running sum.
+    """Return a position's pro-rata share of ``part``, rounded so that all shares add up exactly.
+
+    The position has ``units`` out of ``whole``, and the positions before it have ``seen``.
     """
     return ((seen + units) * part + start) // whole - (seen * part + start) // whole
 
@@ -201,7 +202,10 @@ def _exchange_positions(books: Books, place: BlockContext, row: Reorganisation) 
 
 
 def _called(change: Change, seen: int, position: Position) -> int:
-    """Return the units of a position that are exchanged. A partial call starts at a point that the identifier gives."""
+    """Return the units of a position that are exchanged: all, or its pro-rata share in a partial call.
+
+    The action's identifier gives the offset for rounding those shares.
+    """
     if change.terms.kind is not ReorganisationKind.PARTIAL_CALL:
         return position.units
     whole = change.circulating

@@ -66,7 +66,7 @@ def exposure(read: Reading) -> Iterator[Receivable]:
 
 
 def _holders(read: Reading, identifier: bytes, terms: AnnounceAction, account: bytes) -> Iterator[tuple[bytes, int]]:
-    """Yield the entitled units of one account, or of all if ``account`` is empty."""
+    """Yield (account, units) for the holders entitled to an action: only ``account``, or all if it is empty."""
     if terms.kind is ActionKind.REDEMPTION:
         return ((key[16:], each.total) for key, each in read.books.rows(Holding, terms.asset + account))
     entitled = read.books.rows(Entitled, Entitled.prefix(identifier, account))

@@ -57,12 +57,15 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: ActionRow) -> in
 
 
 def needs_of_open_action(books: Books, place: BlockContext, key: bytes, row: OpenAction) -> Iterator[Need]:
-    """Keep an open action's data: claims on it may arise after this retention survey, and outlast it."""
+    """Yield the old records to retain for an open action.
+
+    Market claims on it may arise after this retention survey, and outlast the action.
+    """
     return needs_of_action(books, key[17:49])
 
 
 def needs_of_obligation(books: Books, place: BlockContext, key: bytes, row: Obligation) -> Iterator[Need]:
-    """Keep the action behind an obligation, because the income view shows owed income with its action."""
+    """Yield the need to retain the action behind an obligation. The income view shows owed income with its action."""
     if row.cause in (DebtCause.INCOME, DebtCause.MARKET_CLAIM):
         yield from needs_of_action(books, row.reference)
 

@@ -201,7 +201,10 @@ def withdraw_involved(books: Books, place: BlockContext, asset: bytes, operation
 
 
 def withdraw_drawn(books: Books, place: BlockContext, asset: bytes, operation: int, *, or_any: bool = False) -> None:
-    """Withdraw the actions that a bond's terms have announced, or all, unless their record dates have ended."""
+    """Withdraw the actions that were announced automatically from a bond's terms, unless their record dates have ended.
+
+    With ``or_any``, also withdraw the asset's other announced actions.
+    """
     for identifier in open_actions_of(books, asset):
         row = require_action(books, identifier)
         if (row.is_drawn or or_any) and row.status is ActionStatus.ANNOUNCED:
@@ -463,7 +466,10 @@ def _pay_holders(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes, entitled: Entitled) -> int:
-    """Return a row's part of the exact total. Also sum the customers of an account whose sum is capped at 64 bits."""
+    """Return the amount that one holder's row adds to an action's exact total.
+
+    If an omnibus account's sum for its customers is capped at 64 bits, also build up the exact sum in its row.
+    """
     account_key = Entitled.key(identifier, key[33:65])
     account = books.row(Entitled, account_key)
     amount = entitlement(terms, entitled, is_exact=True)
@@ -477,7 +483,7 @@ def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes
 
 
 def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> ActionRow:
-    """Set the total for a pro-rata payment, if the money is short of it.
+    """Return the action with ``total`` set to the sum of all entitlements, if less than that has been paid in.
 
     ``due`` stops at 64 bits. A larger total is added up in batches, and ``paid_to`` is not empty until that is done.
     """
@@ -514,7 +520,7 @@ def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _redeem(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
-    """Redeem the next holders. Each costs two movements."""
+    """Redeem the next batch of a bond's holders, and return the cost, which is 2 for each holder."""
     row, count = redeem_next(books, place, identifier, row, max(1, _piece(place) // 2))
     if circulating(books, row.terms.asset):
         put_action(books, identifier, row)

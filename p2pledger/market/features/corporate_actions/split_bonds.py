@@ -29,7 +29,7 @@ from p2pledger.primitives.reasons import Reason
 
 
 def _announced(books: Books, asset: bytes) -> Iterator[ActionRow]:
-    """Yield the payments that the ledger has announced for old units, and will make on new ones."""
+    """Yield the payments that the ledger has announced from a bond's terms, and whose record dates have not ended."""
     actions = (require_action(books, each) for each in open_actions_of(books, asset))
     return (each for each in actions if each.is_drawn and each.status is ActionStatus.ANNOUNCED)
 
@@ -40,7 +40,10 @@ def _in_new_units(change: Change, action: ActionRow) -> ActionRow:
 
 
 def after_split(place: BlockContext, change: Change, action: ActionRow) -> ActionRow:
-    """Return an action as the followers of a reorganisation will leave it."""
+    """Return an announced payment of interest or principal, restated for the units after a split.
+
+    Any other action is returned unchanged.
+    """
     is_debt = action.is_drawn or (place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and not action.terms.kind.has_ex_date)
     is_split = change.is_rescaling and change.asset == action.terms.asset and action.status is ActionStatus.ANNOUNCED
     return new if is_debt and is_split and _fits(new := _in_new_units(change, action)) else action

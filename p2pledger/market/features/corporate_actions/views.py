@@ -109,7 +109,7 @@ def _next(read: Reading, row: ActionRow) -> str:
 
 
 def lacking(read: Reading, row: ActionRow) -> bool:
-    """Return whether the issuer must act, because the ledger cannot draw the missing money.
+    """Return whether the issuer must add money for an action, because the ledger cannot draw the missing amount.
 
     Only the issuer may learn this before the payment date.
     """

@@ -68,7 +68,10 @@ def _validators(row: bytes, epoch: int) -> Validators:
 
 
 class ForeignChain:
-    """A linked ledger, as ``finality.Chain`` and as its ``ValidatorSets`` from ``first_epoch`` on."""
+    """Presents a linked ledger to the finality checks, as both ``finality.Chain`` and ``ValidatorSets``.
+
+    It serves the validators from ``first_epoch`` on.
+    """
 
     restarts: tuple[Restart, ...] = ()
 
@@ -94,7 +97,9 @@ class ForeignChain:
         return iter(())  # Naming a former validator would take signature checks that no bytes have paid for.
 
     def first_header(self, headers: tuple[bytes, ...]) -> Header:
-        """Return the first header unverified. Refuse it if it is of another network or of an unproved epoch."""
+        """Decode the first of these headers without verifying it. Refuse one of another network, or of an epoch whose
+        validators are not proved yet.
+        """
         header = _checked(lambda: Header.of(decode(headers[0], limit_bytes=len(headers[0]), what="header")))
         if header.network_id != self.network_id:
             raise Refused(Reason.WRONG_LEDGER, "wrong network")
@@ -103,7 +108,9 @@ class ForeignChain:
         return header
 
     def final_header(self, headers: tuple[bytes, ...], certificate: bytes) -> Header:
-        """Return the first header, which the certificate of the last makes final."""
+        """Verify a chain of headers and the certificate of its last one, and return the first header, which is then
+        final.
+        """
         self.first_header(headers)
         return _checked(lambda: check_headers(headers, certificate, self, self)).header
 
@@ -124,7 +131,10 @@ def stored_headers(books: Books, ledger: bytes) -> dict[int, bytes]:
 def accept_header(
     books: Books, place: BlockContext, ledger: bytes, headers: tuple[bytes, ...], certificate: bytes
 ) -> Header:
-    """Return the first header, verified now or earlier. A new one is stored, and extends the trust period."""
+    """Return the first of these foreign headers, verifying it unless it is already stored.
+
+    A new header is stored, and extends the trust period.
+    """
     link = require_live(books, place, ledger)
     chain, stored = ForeignChain(books, ledger, link, link.min_epoch), stored_headers(books, ledger)
     header = chain.first_header(headers)
@@ -169,7 +179,7 @@ def accept_validators(books: Books, place: BlockContext, ledger: bytes, turn: Tu
 
 
 def accountable_chain(books: Books, place: BlockContext, ledger: bytes, link: LedgerLink) -> ForeignChain:
-    """Return the chain with all epochs in which a fork counts."""
+    """Return a linked ledger's chain with every epoch for which evidence of a fork is still accepted."""
     for epoch in link.set_epochs:
         row = books.row(ForeignSet, set_key(ledger, epoch))
         if row is not None and (not row.replaced_ms or place.time_ms <= row.replaced_ms + link.trust_period_ms):
@@ -178,7 +188,9 @@ def accountable_chain(books: Books, place: BlockContext, ledger: bytes, link: Le
 
 
 class ForeignRows:
-    """Verifies rows of LEDGER_LINKS under one header. Only presence is ever proved."""
+    """Verifies that rows exist in a foreign ledger's table LEDGER_LINKS, against one header. Absence is never
+    proved.
+    """
 
     def __init__(self, header: Header, tables: bytes) -> None:
         if len(tables) != TABLES_BYTES:

@@ -45,7 +45,10 @@ from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.credit import LimitKind
 
 _MAX_INLINE: Final = 2
-"""The movements per vote that a relay's work charge covers. Larger trades finish in a scheduled task."""
+"""The most movements of a trade that are made in the transaction that relays its deciding vote.
+
+The relay's work charge covers that many. Larger trades finish in a scheduled task.
+"""
 _CLOSED: Final = int(AssetFlag.CLOSED)
 _TRUST_LIMITED: Final = int(AccountFlag.TRUST_LIMITED)
 
@@ -66,7 +69,9 @@ def trust_limit(books: Books, receiver: bytes, asset: bytes) -> tuple[bytes, Lim
 def reserve(
     books: Books, others: list[bytes], leg: int, receiver: bytes, asset: bytes, amount: int, since_ms: int
 ) -> Earmarked:
-    """Count units against the links' caps, the holder rules and the receiver's trust limit. It never refuses."""
+    """Count a leg's units against the links' caps, the holder rules and the receiver's trust limit. It never
+    refuses.
+    """
     for ledger in others:
         add_usage(books, usage_key(ledger, asset), amount)
     if is_promised := holders.is_counted(books, asset):
@@ -80,7 +85,7 @@ def reserve(
 
 
 def _release(books: Books, row: CrossTradeRow, units: Earmarked) -> None:
-    """Undo ``reserve``."""
+    """Release the room that ``reserve`` took under the links' caps, the holder rules and the trust limit."""
     receiver = row.legs[units.leg].receiver
     for ledger in row.others:
         add_usage(books, usage_key(ledger, units.asset), -units.amount)

@@ -44,7 +44,7 @@ from p2pledger.primitives.responses.cross_ledger import (
 CURSOR_BYTES: Final = 40
 """The length of a cursor: a deadline and a trade's identifier."""
 TRADES_PAGE: Final = 100
-"""The trades on one page. A trade with the maximum of legs and ledgers takes 3 kB."""
+"""The number of trades on one page. A trade with the maximum of legs and ledgers takes 3 kB."""
 
 
 def ledger_links(read: Reading, fields: Fields) -> LedgerLinks:

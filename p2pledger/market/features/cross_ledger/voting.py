@@ -200,7 +200,7 @@ class RefuseTradeRule:
 
 
 def _is_named(operation: RefuseTrade, ledger: bytes) -> bool:
-    """Return whether the operation reveals this ledger's part of the trade, and that part names the signer."""
+    """Return whether a refusal discloses this ledger's part of the trade, and its signer is named in that part."""
     shown = operation.salt, operation.legs, operation.calendar, operation.refusers, operation.as_of_ms
     if any(shown) and PartDigest(ledger, part_digest(*shown)) not in operation.parts:
         raise Refused(Reason.BAD_TRADE, "this is not the trade's part on this ledger")

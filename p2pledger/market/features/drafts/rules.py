@@ -54,7 +54,10 @@ __all__ = [
 ]
 
 MOST_OPEN: Final = 256
-"""The limit on open drafts that one party has posted. Requested signers have no limit: a stranger could use it up."""
+"""The limit on open drafts that one party has posted.
+
+There is no limit on the drafts that a party is asked to sign, because a stranger could exhaust it.
+"""
 KEPT_MS: Final = 7 * DAY_MS
 """How long the outcome of a draft is kept after its deadline."""
 _MOST_DAYS: Final = 30
@@ -74,7 +77,7 @@ class DraftStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class DraftRow(PartRow):
-    """A draft, by its identifier. One that has ended keeps only the ``codes`` of its operations."""
+    """A posted draft, keyed by its identifier. After the draft ends, only the ``codes`` of its operations are kept."""
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 0
@@ -101,7 +104,7 @@ class DraftRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class AccountDraft(PartRow):
-    """Keyed by account and identifier: the draft concerns this account."""
+    """The index of drafts by the accounts that posted them or are asked to sign, keyed by account and draft."""
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 1
@@ -109,7 +112,7 @@ class AccountDraft(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenDrafts(PartRow):
-    """Keyed by party: how many of the drafts that it posted are open."""
+    """The number of open drafts that a party has posted, keyed by party."""
 
     table: ClassVar[Table] = Table.DRAFTS
     kind: ClassVar[int] = 2
@@ -131,7 +134,10 @@ def signed_by(books: Books, row: DraftRow) -> tuple[bytes, ...]:
 
 
 def signed_before(books: Books, operations: Sequence[Operation], index: int, draft: bytes) -> tuple[bytes, ...]:
-    """Return the accounts that need not sign the operations after the ``execute_draft`` at ``index``."""
+    """Return the accounts that have already signed a draft, and so need not sign the transaction that executes it.
+
+    Refuse unless ``execute_draft`` comes first (``index`` 0), followed by exactly the draft's operations.
+    """
     row = _require_open(books, draft)
     if index or encoded(operations[1:]) != row.operations:
         raise Refused(Reason.BAD_DRAFT, "execute_draft comes first, then exactly the draft's operations")

@@ -18,7 +18,7 @@ __all__ = ["draft_tasks", "posted_draft", "posted_drafts"]
 
 _PAGE_BYTES: Final = 262_144
 _LINE_BYTES: Final = 1_024
-"""The size that is assumed for a line, in addition to its operations."""
+"""The estimated size in bytes of one draft in a response, without its operations."""
 _MOST_NAMED: Final = 3
 
 

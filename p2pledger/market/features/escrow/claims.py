@@ -40,7 +40,7 @@ def fulfilments_in(columns: core.Columns) -> Iterator[int]:
 
 
 def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockContext) -> Books:
-    """Return books with the claims that a deferred transaction proves.
+    """Claim the hash locks whose secrets a deferred transaction reveals, and return books with those changes.
 
     Of an escrow's signers only the beneficiary counts, since the others may have agreed only in return for the rest of
     the transaction. An owner that sends the transaction has the secret already, and may rely on the rest likewise.

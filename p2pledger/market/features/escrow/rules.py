@@ -60,9 +60,9 @@ __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
 _RETRY_MS: Final = 3_600_000
 _BACKOFF: Final = 4
-"""The backoff divisor: a claim waits its age divided by this before its next attempt.
+"""A divisor for retries: the next attempt to deliver a claimed hash lock waits for the claim's age divided by this.
 
-So even a permanent one costs few tasks.
+So even a claim that can never be delivered costs few tasks.
 """
 
 
@@ -86,7 +86,7 @@ class Part(Formed):
 
 @dataclass(frozen=True, slots=True)
 class EscrowRow(TableRow):
-    """ESCROWS: an escrow's terms and status. The row stays after the escrow has ended.
+    """An escrow's terms and status, in the table ESCROWS. The row stays after the escrow has ended.
 
     ``parts`` lists the owners of the units as (account, amount), sorted by account, and is empty once it has ended.
     ``expires_ms`` moves after a regulatory order or a stop, unless it has a hash lock. The ``ended_`` fields are 0
@@ -112,7 +112,7 @@ class EscrowRow(TableRow):
     ended_height: int = 0
     ended_ms: int = 0
     outturns: Annotated[tuple[Part, ...], since(5)] = ()
-    """The parts in assets other than ``asset``, which reorganisations have added."""
+    """The owners' amounts in assets other than ``asset``, which reorganisations have added to the escrow."""
     retry_ms: Annotated[int, since(5)] = 0
     """The time of the next attempt to deliver a claimed hash lock; 0 if it is not claimed."""
     claimed_ms: Annotated[int, since(5)] = 0
@@ -272,7 +272,10 @@ def _claim(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow)
 
 
 def claim_if_proved(books: Books, place: BlockContext, operation: FulfilEscrow, row: EscrowRow) -> None:
-    """Record a claim without a delivery, if the conditions are met. Its task leaves time to send the proof again."""
+    """Mark a hash lock as claimed if its conditions are met, without delivering its units.
+
+    The delivery is scheduled for later, which leaves time to send the proof again.
+    """
     try:
         _require_conditions(row, operation, place)
     except Refused:

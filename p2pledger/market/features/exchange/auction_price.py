@@ -26,7 +26,10 @@ from p2pledger.primitives.market.trading import AuctionRule, Side
 
 
 def offset(search: Uncrossing) -> Uncrossing:
-    """Match the current bid against the current ask. If neither side then ``needs_order``, the search is over."""
+    """Advance an auction's price search by matching its current bid against its current ask.
+
+    The search is over if neither side ``needs_order`` afterwards.
+    """
     bid, ask = search.bid, search.ask
     quantity = min(bid.left, ask.left)
     if quantity and bid.price >= ask.price:

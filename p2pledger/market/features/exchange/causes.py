@@ -15,7 +15,7 @@ from p2pledger.primitives.text.prices import price_text
 
 
 class _Explainer:
-    """Follows a block's executions along its movements, which come in the same order."""
+    """Explains a block's exchange movements by pairing them with its executions, which come in the same order."""
 
     def __init__(self, block: ExecutedBlock) -> None:
         self._block, executions = block, block.executions

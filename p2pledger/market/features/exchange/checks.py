@@ -66,9 +66,9 @@ def require_may_fill(
     counterparty: bytes = UNKNOWN_COUNTERPARTY,
     bought_before: int = 0,
 ) -> None:
-    """Refuse, with the name of the rule, if this order's own side of a fill is not allowed. It writes nothing.
+    """Refuse, with the name of the rule, if this order's own side of a fill is not allowed. Nothing is written.
 
-    ``bought_before``: the units that the same party's better bids will bring it in this auction.
+    ``bought_before`` is the quantity that the same party buys through its better bids in this auction.
     """
     account, is_bid = order.account, order.side is Side.BUY
     if order.price > book.highest if is_bid else order.price < book.lowest:

@@ -112,7 +112,9 @@ class _Block:
             self._add(transaction, ExecutionKind.FILL, own, *fill, self._orders[other].account)
 
     def _order(self, identifier: bytes) -> TradingOrder:
-        """Return an order that is open now. Unless this block accepted it, it was open before."""
+        """Return an order that is open at this point of the block. Read it from the previous state unless the block
+        accepted it.
+        """
         if (order := self._orders.get(identifier)) is None:
             order = open_order(self._before, identifier)
             assert order is not None, "units moved for a trading order that was not open"

@@ -64,7 +64,9 @@ def check_orders(state: Readable) -> Iterator[str]:
 
 
 def check_books(state: Readable) -> Iterator[str]:
-    """Check that a book's work is scheduled, and that a book without work needs none."""
+    """Check each book's index rows, that its unfinished matching or closing is scheduled, and that no other book needs
+    any.
+    """
     books = Books(state)
     tasks = [
         *(key for key, _ in books.rows(Due)),

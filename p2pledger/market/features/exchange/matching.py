@@ -111,7 +111,9 @@ class OrderBook:
         return bid is not None and ask is not None and bid[0] >= ask[0]
 
     def note_flags(self, account: bytes, side: Side) -> None:
-        """Report an order as unusual if a flag of the book's assets or of its account keeps it from the core."""
+        """Mark the transaction as unusual if flags of the book's assets or of the account keep the core from executing
+        the order.
+        """
         books, row, effort = self.books, self.row, self.place.effort
         if effort.is_watching:
             flags, reserved = account_flags(books, account), row.money if side is Side.BUY else row.security
@@ -148,7 +150,7 @@ class OrderBook:
         books.put(FinishedOrder, FinishedOrder.key(day_key(self.place.time_ms), identifier), finished)
 
     def cancel(self, resting: Resting, refusal: Refused) -> None:
-        """Cancel an order that a rule refuses. A deferral is no fault of the order, and is raised again."""
+        """Cancel an order that a rule refuses. If the refusal only defers the transaction, raise it again instead."""
         if refusal.reason is Reason.BLOCK_FULL:
             raise refusal
         self.finish(resting, TradingOrderStatus.CANCELLED, refusal.reason, refusal.rule)
@@ -216,7 +218,9 @@ class OrderBook:
         move(self.books, self.place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, code))
 
     def _count(self, order: TradingOrder, quantity: int, count: int) -> None:
-        """Add to the level of an order, and to the total of its side."""
+        """Add a quantity and a number of orders to an order's price level, and the quantity to the total of its
+        side.
+        """
         ticker, lots = self.ticker, quantity // self.row.lot
         if order.side is Side.BUY:
             self.store_ticker(replace(ticker, bid_lots=ticker.bid_lots + lots))

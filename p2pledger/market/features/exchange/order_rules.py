@@ -65,11 +65,15 @@ INCLUDED_MATCHES: Final = 2
 MAX_MATCHES: Final = 256
 """The limit on one order's matches within its own transaction, and so on those of a fill-or-kill order."""
 ORDERED_MATCH_COST: Final = 8
-"""The cost of a match whose reserve is under a regulatory order: each check may read ``held.MAX_SPOTS`` rows. Before
-rules version 6, any regulatory order over the account counts.
+"""The cost of a match in which an order's reserved units are under a regulatory order.
+
+Each check may then read ``held.MAX_SPOTS`` rows. Before rules version 6, any regulatory order over the account counts.
 """
 MAX_LOCK_MS: Final = DAY_MS
-"""A locked call binds only orders that are younger than this, so that no venue can hold a reserve for ever."""
+"""The age from which an order can be cancelled even during a locked call auction.
+
+Otherwise a venue could keep the order's units reserved for ever.
+"""
 _ORDERED: Final = int(AccountFlag.ORDERED)
 _IMMEDIATE: Final = (TimeInForce.IOC, TimeInForce.FOK)
 
@@ -191,7 +195,10 @@ def _require_sound(books: Books, place: BlockContext, operation: EnterTradingOrd
 
 
 def _replace(book: OrderBook, old: Resting, order: TradingOrder) -> TradingOrder:
-    """End the replaced order. Return the new one with the old one's fills, and with its priority if it keeps that."""
+    """End the order that ``order`` replaces, and return ``order`` with the old order's fills.
+
+    It keeps the old priority if its price is the same and its quantity is no larger.
+    """
     before = old.order
     if (before.book, before.account, before.side) != (order.book, order.account, order.side):
         raise Refused(Reason.BAD_TRADING_ORDER, "a replacement keeps the book, the account and the side")

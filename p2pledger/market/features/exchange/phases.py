@@ -76,7 +76,9 @@ def start_timetable(book: OrderBook) -> None:
 
 
 def continue_work(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: runs the next page of a book's work, which may have begun before rules version 6."""
+    """Scheduled task: runs the next page of a book's auction, matching or close, which may have begun before rules
+    version 6.
+    """
     if books.row(BookRow, BookRow.key(reference)) is None:
         return 1
     _note_missing_close(OrderBook(books, place, reference))
@@ -162,7 +164,10 @@ def _note_close(book: OrderBook) -> None:
 
 
 def _note_missing_close(book: OrderBook) -> None:
-    """Set ``closes_ms`` in a version 5 row, once the close may have passed. The core leaves these to Python."""
+    """Fill in ``closes_ms`` in a book's row from rules version 5, once the session's close may have passed.
+
+    The core leaves such rows to Python.
+    """
     row, place = book.row, book.place
     if row.closes_ms or not place.has(Gate.DAY_ORDERS_END_WITH_DAY):
         return
@@ -188,7 +193,7 @@ def _apply(book: OrderBook, day: int, entry: int, *, is_missed: bool = False) ->
 
 
 def _wake_at(book: OrderBook, time_ms: int) -> None:
-    """Move the timetable's task; 0 deletes it."""
+    """Reschedule the task of a book's timetable for this time, or delete the task if the time is 0."""
     unschedule(book.books, book.row.next_ms, DueKind.BOOK_TIMETABLE, book.id)
     book.store(replace(book.row, next_ms=min(time_ms, U64_MAX)))
     _note_close(book)

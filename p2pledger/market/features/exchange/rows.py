@@ -29,7 +29,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Formed, since
 
 AUCTION_GRACE_MS: Final = 3_600_000
-"""How long after the close a delayed closing auction, and work that has begun, may still trade."""
+"""The time after a session's close during which a delayed closing auction, or matching that has begun, may still
+trade.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +67,8 @@ class TradingOrder(Formed):
 class FinishedOrder(PartRow):
     """An order that has ended, by the UTC day of its end and its identifier. It stays for that day and the next.
 
-    ``reason`` and ``rule`` say why the ledger cancelled it. The kind is the lowest, so old days are one range of keys.
+    ``reason`` and ``rule`` say why the ledger cancelled it. This row kind has the lowest number in its table, so old
+    days are one range of keys.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
@@ -102,7 +105,7 @@ class Queued(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Level(PartRow):
-    """Keyed by a book, a side and the rank of a price: the open lots there, and the number of its orders."""
+    """One price level of a book: its open lots and its number of orders, keyed by book, side and price rank."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 3
@@ -169,7 +172,8 @@ class BookRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ticker(PartRow):
-    """Keyed by a book: the last sequence number, the open lots of each side, and the trades since it last opened.
+    """A book's running totals: the last sequence number, the open lots of each side, and the trades since it last
+    opened.
 
     Each open lot reserves at least one smallest unit of an asset, so a sum of lots fits 64 bits; the units of all bids
     need not. ``volume`` and ``turnover`` stop at 2^64 - 1.
@@ -191,7 +195,7 @@ class Ticker(PartRow):
 
 
 class Stage(IntEnum):
-    """The stages of ``uncrossing.py``."""
+    """The stages of a book's auction, matching or close (``uncrossing.py``)."""
 
     MATCHING = 0
     PRICING = 1
@@ -240,10 +244,9 @@ class Uncrossing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Interest(PartRow):
-    """A party's interest in a book: its best prices (0 for none), and the quantity of its bids that a price search has
-    read.
+    """A party's orders that an auction's price search has read, keyed by book and party.
 
-    That quantity is capped at 2^64 - 1.
+    It has the best bid and ask prices (0 for none), and the quantity of the bids, capped at 2^64 - 1.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS

@@ -62,7 +62,7 @@ def work_of(book: OrderBook) -> Uncrossing | None:
 
 
 def require_idle(book: OrderBook) -> None:
-    """Defer a transaction until the book's work is done.
+    """Defer a transaction until the book's auction, matching or close is finished.
 
     Refuse it if it began that work itself, since it would be deferred for ever.
     """
@@ -83,7 +83,7 @@ def begin(book: OrderBook, stage: Stage | None) -> None:
 
 
 def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
-    """Return the work that the book needs in its present phase."""
+    """Return the stage of work that the book needs next in its present phase, or None if it needs none."""
     row = book.row
     if (ends_call or row.phase in (BookPhase.CONTINUOUS, BookPhase.BATCH)) and not row.is_halted and book.is_crossed():
         return Stage.PRICING
@@ -93,7 +93,7 @@ def next_stage(book: OrderBook, *, ends_call: bool = False) -> Stage | None:
 
 
 def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Run the next page of a book's work, and return its cost."""
+    """Run the next page of a book's auction, matching or close, and return its cost."""
     book, steps = OrderBook(books, place, reference), 0
     if asset_being_counted(books, book.row):
         schedule(books, place.time_ms + RETRY_MS, DueKind.UNCROSS_BOOK, reference)
@@ -108,7 +108,7 @@ def uncross_book(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def step(book: OrderBook, work: Uncrossing) -> Uncrossing | None:
-    """Run one step, and return the work that is left."""
+    """Run one step of a book's auction, matching or close. Return its updated progress, or None if it is finished."""
     if work.stage is Stage.CLEARING:
         return _clear(book, work)
     if work.stage is Stage.CLOSING:
@@ -155,7 +155,10 @@ def _price(book: OrderBook, work: Uncrossing) -> Uncrossing:
 
 
 def _screen(book: OrderBook, work: Uncrossing, resting: Resting) -> Uncrossing | None:
-    """Count an order in its party's ``Interest``. If it cannot fill, end it and return None."""
+    """Check an order that an auction's price search has reached, and add it to its party's ``Interest``.
+
+    If it has expired or cannot fill, end it and return None.
+    """
     if book.expire(resting):
         return None
     books, order, newcomers = book.books, resting.order, work.newcomers

@@ -174,7 +174,9 @@ def venue_standing(read: Reading, fields: Fields) -> VenueStanding:
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the halted books of a venue. Only the venue resumes one, also if an obstacle has halted it."""
+    """Yield a task for each halted book of a venue. Only the venue can resume a book, even one that the ledger
+    halted.
+    """
     for venue in sorted(accounts):
         for key, _ in read.books.rows(BookOfVenue, BookOfVenue.prefix(venue)):
             row = require_book(read.books, key[33:65])

@@ -21,7 +21,7 @@ def consenting_parties(catalogue: Catalogue, books: Books, item: DueItem) -> tup
 
 
 def _declared(books: Books, reference: bytes, features: Iterable[Feature]) -> tuple[bytes, ...]:
-    """Return the accounts that these features declare for the status events of an object."""
+    """Return the accounts that these features notify of status changes of the object with this reference."""
     accounts: list[bytes] = []
     for feature in features:
         for events in () if isinstance(feature.statement, NotApplicable) else feature.statement:

@@ -53,7 +53,10 @@ _MOST_BYLAWS: Final = 64
 
 
 def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list[Change]:
-    """Decode changes. One that needs later rules is refused as malformed, as an older release would refuse it."""
+    """Decode a proposal's changes, or refuse with ``bad_proposal``.
+
+    A change that needs a later rules version counts as malformed, as it would for an older release.
+    """
     with suppress(PeerFault):
         found = [to.decode_change(data) for data in changes]
         if all(change.needed_rules() <= rules_version for change in found):
@@ -94,7 +97,10 @@ def questions_of(books: Books, place: BlockContext, changes: Sequence[Change]) -
 
 
 def rules_for(books: Books, place: BlockContext, changes: Sequence[Change]) -> tuple[to.SetVotingRule, ...]:
-    """Return the voting rules of these changes. Under ``voted_powers`` a time lock also delays its own removal."""
+    """Return the voting rules that apply to these changes.
+
+    Under ``voted_powers``, a change that could remove a time lock must itself wait for that time lock.
+    """
     rules = [voting_rule(books, question) for question in sorted(questions_of(books, place, changes))]
     if not powers_need_votes(books):
         return tuple(rules)

@@ -63,7 +63,10 @@ def link_ledger(books: Books, place: BlockContext, change: LinkLedger) -> None:
 def _replace_validators(
     books: Books, change: LinkLedger, old: LedgerLink | None
 ) -> tuple[tuple[int, ...], int, int, int]:
-    """Start the light client afresh. Return its ``set_epochs``, ``min_epoch``, ``epoch`` and ``height``."""
+    """Replace a link's stored validators by those of ``change``, and delete its stored headers.
+
+    Return the link's new ``set_epochs``, ``min_epoch``, ``epoch`` and ``height``.
+    """
     members = tuple(sorted(change.validators))
     _require(len({seat.key for seat in members}) == len(members), "a validator's key is repeated")
     for epoch in () if old is None else old.set_epochs:

@@ -110,7 +110,7 @@ def require_regulator(books: Books) -> None:
 
 
 class SearchUnfinished(Exception):
-    """One page of parties has no regulator. The search continues after ``party``."""
+    """Raised when one page of parties contains no regulator. The search continues after ``party``."""
 
     def __init__(self, party: bytes) -> None:
         self.party = party
@@ -130,7 +130,10 @@ def find_regulator(books: Books, after: bytes) -> None:
 
 
 def require_few_accounts(books: Books, members: Sequence[bytes]) -> None:
-    """Refuse with ``bad_proposal`` if one block cannot flag all accounts of these members. Any two members fit."""
+    """Refuse with ``bad_proposal`` if these members have too many accounts to flag in one block.
+
+    The limit always allows two members.
+    """
     accounts = (account for member in members for account in accounts_of(books, member))
     if next(islice(accounts, 2 * MOST_ACCOUNTS, None), None) is not None:
         raise Refused(Reason.BAD_PROPOSAL, f"its members have over {2 * MOST_ACCOUNTS} accounts: split it")

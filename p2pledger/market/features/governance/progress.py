@@ -89,7 +89,9 @@ def reached_timers(books: Books, place: BlockContext) -> Iterator[bytes]:
 
 
 def _ready_changes(books: Books, place: BlockContext, timer: bytes) -> list[Change]:
-    """Return the changes that serving this timer would enact."""
+    """Return the changes of a timer's proposal if it is accepted and has reached its earliest height, else an empty
+    list.
+    """
     row, stored = (
         books.row(ProposalRow, ProposalRow.key(timer[9:17])),
         books.row(OptionsRow, OptionsRow.key(timer[9:17])),
@@ -160,7 +162,7 @@ def _advance(books: Books, place: BlockContext, timer: bytes) -> None:
 
 
 def count_votes(books: Books, place: BlockContext, row: ProposalRow) -> None:
-    """Writes an open proposal, and decides it if its outcome is certain."""
+    """Write an open proposal, and decide it if its outcome is certain."""
     voters = counted_voters(books, row)
     verdict = verdict_of(row.rules, voters, row.options, is_over=place.time_ms >= row.line.deadline_ms)
     if verdict.status is not ProposalStatus.OPEN:

@@ -66,7 +66,9 @@ class BylawRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class ProposalRow(_Row):
-    """Keyed by number: a proposal or a decree, with the rules and the voters of the block in which it was made."""
+    """A proposal or a decree, keyed by number. It keeps the voting rules and the voters of the block in which it was
+    made.
+    """
 
     kind: ClassVar[int] = 7
     line: ProposalLine
@@ -104,14 +106,14 @@ class PendingRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class TimerRow(_Row):
-    """Keyed by time and number: a deadline, or the end of a time lock."""
+    """The timer for a proposal's deadline or for the end of its time lock, keyed by time and proposal number."""
 
     kind: ClassVar[int] = 11
 
 
 @dataclass(frozen=True, slots=True)
 class HeightRow(_Row):
-    """Keyed by height and number: a proposal that only waits for its height."""
+    """The index of accepted proposals that wait only for their earliest height, keyed by height and proposal number."""
 
     kind: ClassVar[int] = 12
 

@@ -51,7 +51,7 @@ def require_room(books: Books, identifier: bytes, proposer: bytes) -> None:
 def entered(
     books: Books, place: BlockContext, identifier: bytes, title: str, name: str, options: tuple[Option, ...]
 ) -> ProposalLine:
-    """Enter a new proposal: give it the next number, store its options, and return its line."""
+    """Give a new proposal the next number, store its options, and return its summary."""
     newest = books.row(NumberRow, NumberRow.key())
     number = 1 if newest is None else newest.number + 1
     for key in (NumberRow.key(), NumberRow.key(identifier)):

@@ -23,7 +23,10 @@ __all__ = ["Seats", "voter_of", "voters_of"]
 
 _MOST_SEATS: Final = 1_024
 _FEWEST_TOLERANT: Final = 4
-"""The fewest validators that tolerate a fault. A smaller set may add one validator even if it then needs that one."""
+"""The fewest validators that tolerate one faulty validator.
+
+A smaller set may add one validator, even if its quorum then depends on the new one.
+"""
 
 
 def voter_of(books: Books, seat: Validator) -> bytes:

@@ -51,9 +51,9 @@ _PAGE: Final = 1_000
 
 _Changes: TypeAlias = defaultdict[Index[Any], Counter[bytes]]
 _Change: TypeAlias = tuple[bytes, bytes | None, bytes | None]
-"""A key, and its row before and after a block."""
+"""A changed row: its key, and its encoded values before and after a block."""
 _Cursors: TypeAlias = Mapping[Gate, bytes]
-"""The cursor of each gate in force."""
+"""For each version gate in force, the position up to which older rows have been indexed."""
 
 
 def _added_by(sources: IndexesByTable, gate: Gate) -> IndexesByTable:
@@ -100,7 +100,7 @@ def _needs_indexing(parent: core.Version, version: core.Version, table: Table) -
 def _changed_rows(
     sources: IndexesByTable, parent: core.Version, version: core.Version, table: Table
 ) -> Iterator[_Change]:
-    """Yield the changed rows of a table, then the unchanged ones whose inputs changed."""
+    """Yield the rows of a table that a block changed, then the unchanged rows whose index entries depend on those."""
     indexes = [index for kinds in sources[table].values() for index in kinds]
     inputs = [(kind.prefix(), index.row_prefix) for index in indexes for kind in index.inputs]
     dependants: set[bytes] = set()
@@ -135,7 +135,7 @@ def _changes(
 
 
 def _add_batch(sources: IndexesByTable, changes: _Changes, version: core.Version, cursor: bytes) -> bytes:
-    """Note the entries of the next older rows, and return the new cursor."""
+    """Compute the index entries of the next rows from before an upgrade, and return the new cursor."""
     books, cost = Books(version), 0
     for table, key, data in _rows_after(sources, version, cursor):
         _note(_indexes_of(sources, table, key), changes, books, key, data, 1)

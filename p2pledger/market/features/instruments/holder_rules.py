@@ -83,7 +83,7 @@ class SetHolderRulesRule:
 
 
 def count_holders(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: counts the next holdings of an asset, or deletes its next sums."""
+    """Scheduled task: adds an asset's next holdings to its holder totals, or deletes its next totals."""
     if (row := books.row(Counting, Counting.key(reference[:16]))) is not None:
         _count(books, place, reference[:16], row)
     return _PAGE_COST

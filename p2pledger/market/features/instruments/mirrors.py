@@ -33,7 +33,9 @@ _DAY_MS: Final = 86_400_000
 
 @dataclass(frozen=True, slots=True)
 class Statement(TableRow):
-    """STATEMENTS: the external register's total at the end of a day, and the ledger's total when that was reported."""
+    """A mirror's daily statement: the external register's total at the end of a day, and the ledger's total when that
+    was reported.
+    """
 
     table: ClassVar[Table] = Table.STATEMENTS
 

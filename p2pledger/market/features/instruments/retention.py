@@ -12,11 +12,17 @@ from p2pledger.market.feature import Retention
 from p2pledger.market.features.instruments.mirrors import Statement
 
 _MAX_BREAK: Final = 1_024
-"""The longest break, in statements, that can retire. Its statements retire together, so a longer break stays."""
+"""The most daily statements that a reconciliation break may span and still retire.
+
+A break's statements retire together, so a longer break stays in the state.
+"""
 
 
 def _oldest(books: Books, asset: bytes) -> tuple[list[bytes], int | None]:
-    """Return the keys of the oldest statement, or of the oldest break, and when a later statement superseded them."""
+    """Return the keys of a mirror's oldest statement, or of all statements of its oldest break.
+
+    Also return the time of the statement that superseded them, or None.
+    """
     keys: list[bytes] = []
     has_agreed = False
     for key, row in islice(books.rows(Statement, asset), _MAX_BREAK + 1):

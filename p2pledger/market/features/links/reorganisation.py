@@ -1,4 +1,4 @@
-"""A link counts in the units of its source register, so it follows that register's splits."""
+"""Restates a link after a split in its source register, in whose units the link counts."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Link(TableRow):
-    """LINKS: the terms between two registers for one instrument in one direction.
+    """The terms on which one instrument may move from one register to another, in one direction.
 
     ``crossed`` counts all units that have ever crossed, also under earlier terms. ``until_ms`` is the expiry, or 0 for
     none. An ended link is kept, because its units may still be in the other register.
@@ -78,10 +78,7 @@ class Link(TableRow):
     crossed: int = 0
     crossed_before: Annotated[int, since(5)] = 0
     restated: Annotated[int, since(5)] = 0
-    """The value of ``crossed_before`` in today's units.
-
-    ``crossed_before`` is ``crossed`` at the source's last split.
-    """
+    """The total that had crossed by the source's last split (``crossed_before``), in today's units."""
 
     @property
     def used(self) -> int:
@@ -91,7 +88,7 @@ class Link(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Crossing(TableRow):
-    """CROSSINGS: units of an account that left one register and arrived in another."""
+    """One transfer of an account's units from one register to another."""
 
     table: ClassVar[Table] = Table.CROSSINGS
 
@@ -105,7 +102,7 @@ class Crossing(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class RetiredCrossings(PartRow):
-    """Keyed by a source and a target asset: the sum of their retired crossings."""
+    """The sum of the retired crossings between two registers, keyed by source and target asset."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 73
@@ -244,7 +241,7 @@ class CrossRule:
 
 
 def _unit_of(books: Books, asset: bytes) -> tuple[Fraction, Counter[bytes]]:
-    """Return how many units an original one has become in a register, and the instruments spun off from it."""
+    """Return the cumulative split ratio of an asset in its register, and the instruments spun off from it."""
     size, spun_off = Fraction(1), Counter[bytes]()
     for change in changes_since(books, asset):
         if change.is_rescaling:

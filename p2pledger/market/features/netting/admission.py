@@ -162,14 +162,15 @@ def _admit(cycle: Cycle, judged: BlockContext, trade: Trade) -> None:
 
 
 def novate_in(cycle: Cycle, trade: Trade) -> dict[bytes, Trade]:
-    """Novate a trade at today's prices, with ``novate_within_caps``."""
+    """Novate a trade of a cycle to the central counterparty at today's prices. Return each account's side, or {}."""
     books, place, market = cycle.books, cycle.place, cycle.market
     return novate_within_caps(books, place, market, trade, Prices(books, market, place.time_ms))
 
 
 def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
-    """Try to settle a trade with committed units gross, and return whether it did. In the cycle an older trade could
-    take them.
+    """Try to settle a venue's trade gross if units are committed to it, and return whether it settled.
+
+    In the netting cycle, an older trade could take those units.
     """
     books, (identifier, row, _) = cycle.books, trade
     if row.origin is not Origin.VENUE or not committed_to(books, identifier, row):
@@ -226,7 +227,10 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
 
 
 def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
-    """Count a trade's receipts towards the holder limits. Its deliveries are not deducted: it may be removed."""
+    """Count a trade's receipts towards the holder limits, and return whether they fit.
+
+    Its deliveries are not deducted, because the trade may yet be removed from the cycle.
+    """
     legs, outturns = trade.legs, outturn_assets(books, *trade)
     for index, leg in enumerate(legs):
         if require_asset(books, leg.asset).flags & _COUNTED:
@@ -257,7 +261,10 @@ def withdraw_promises(books: Books, legs: Sequence[LegRow]) -> None:
 
 
 def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
-    """Deliver the securities and book the cash in the open cycle. If that fails, change nothing and return False."""
+    """Deliver a trade's securities at once, and add its cash to the open cycle, within the members' net debit caps.
+
+    If that fails, change nothing and return False.
+    """
     books, place, market, (identifier, row, legs) = cycle.books, cycle.place, cycle.market, trade
     cash = [leg for leg in legs if leg.asset == market.money]
     if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):

@@ -37,7 +37,11 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def original_of(block: ExecutedBlock, identifier: bytes) -> Original | None:
-    """Return the trade that a side replaced, or the side of an allocation. Neither retires before them."""
+    """Return the original of a central counterparty's instruction: the trade that was novated, or the side that was
+    allocated.
+
+    Return None if it has no original. An original never retires before the instructions that replaced it.
+    """
     books = block.after
     row = books.row(InstructionRow, identifier)
     market = market_of(books, row.calendar) if row and not row.pair else None
@@ -59,7 +63,9 @@ def original_of(block: ExecutedBlock, identifier: bytes) -> Original | None:
 
 
 def _replaced(block: ExecutedBlock, rule: str, containing: bytes) -> list[bytes]:
-    """Return the instructions that this rule has closed, and whose rows contain these bytes. It scans once a block.
+    """Return the instructions that were closed with the rule name ``rule``, and whose rows contain these bytes.
+
+    The table is scanned once for each block and rule.
 
     Only sides from before rules version 5 need the search: later ones name their original, and are not allocated.
     """
@@ -74,7 +80,7 @@ def _replaced(block: ExecutedBlock, rule: str, containing: bytes) -> list[bytes]
 
 
 def _novated_trades(block: ExecutedBlock, reference: str) -> dict[bytes, bytes]:
-    """Return the novated trades with a reference, by their sides."""
+    """Map each novated side's identifier to that of its original trade, for the trades with this reference."""
     found: dict[bytes, bytes] | None = block.memo.get((NOVATED, reference))
     if found is None:
         found = block.memo[NOVATED, reference] = {
@@ -87,7 +93,7 @@ def _novated_trades(block: ExecutedBlock, reference: str) -> dict[bytes, bytes]:
 
 
 def _allocated_sides(block: ExecutedBlock, central: bytes) -> dict[bytes, bytes]:
-    """Return the allocated instructions of a central counterparty, by their allocations."""
+    """Map each allocation's identifier to the central counterparty's instruction that it was allocated from."""
     found: dict[bytes, bytes] | None = block.memo.get((ALLOCATED, central))
     if found is None:
         found = block.memo[ALLOCATED, central] = {}

@@ -148,7 +148,7 @@ def _may_have_postponed_trades(books: Books, market: MarketRow, account: bytes) 
 
 
 def begin_closing(cycle: Cycle, due_ms: int) -> None:
-    """Begins the close of an open cycle whose instructions are due at this time. The caller saves it."""
+    """Begin to close an open cycle whose instructions are due at this time. The caller saves the cycle."""
     place, due_ms = cycle.place, min(due_ms, U64_MAX)
     if cycle.market.mode is NettingMode.BOTH:
         place = as_of_cut_off(cycle.books, place, cycle.market.name, due_ms)
@@ -219,7 +219,7 @@ def _pay_out(cycle: Cycle) -> None:
 
 
 def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Pays out one asset, or all. After each step it yields the keys of the last payer and payee that are done.
+    """Pay out the nets of one asset, or of all. After each step, yield the keys of the last finished payer and payee.
 
     Debtors pay creditors in the order of their positions. Nets add up to zero in each asset, so both reach the next
     asset together.
@@ -263,7 +263,7 @@ def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterato
 
 
 def pay_out_before_record_days(books: Books, place: BlockContext) -> None:
-    """Completes the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
+    """Complete the pay-out of each asset whose record date ends with this block, so no register shows half a cycle.
 
     ``finish_pay_outs`` replaces it from rules version 5 on.
     """
@@ -325,8 +325,9 @@ def _confirm(cycle: Cycle) -> None:
 
 
 def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
-    """Return the refusal of a removed instruction: that of a guard on the short leg if there is one, else missing
-    units.
+    """Return the refusal to record for an instruction that was removed from a cycle.
+
+    It is a guard's refusal of the short leg if there is one, and otherwise ``insufficient_free``.
     """
     books, leg = cycle.books, entry.legs[entry.short_leg]
     rule = f"{'gridlock in' if entry.is_gridlocked else 'removed from'} cycle {cycle.market.cycle}"

@@ -167,7 +167,7 @@ class Prices:
         return self._newest[asset]
 
     def before(self, asset: bytes, record_ms: int) -> Fraction | None:
-        """Return the newest price of the units as they were before the reorganisation with this record date."""
+        """Return an asset's newest price in the units from before the reorganisation with this record date, or None."""
         changes = changes_since(self._books, asset, record_ms - 1)
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
         told = Published(books=self._books, publishers=self._market.publishers, greatest_age=_ANY_AGE)
@@ -233,7 +233,7 @@ def _may_hold(
 def end_membership(
     books: Books, place: BlockContext, market: MarketRow, account: bytes, operation: int, *, keeps_cover: bool = False
 ) -> None:
-    """Removes a member, and returns the rest of its cover unless that still secures a debt."""
+    """Remove a member from a market, and return the rest of its cover to it unless ``keeps_cover`` is set."""
     for asset, units, _ in [] if keeps_cover else cover_of(books, market, account):
         move(
             books,

@@ -58,11 +58,11 @@ __all__ = [
 RowT = TypeVar("RowT", bound=PartRow)
 
 STOPPED: Final = int(AssetFlag.INACTIVE | AssetFlag.UNAPPROVED | AssetFlag.QUARANTINED)
-"""The asset flags under which nobody can pay the asset in."""
+"""The asset flags that prevent everybody from paying the asset into a cycle."""
 PIECE: Final = 256
-"""The cost at which one step of a close ends, unless the block's budget is smaller."""
+"""The cost budget of one step in closing a cycle. A smaller budget of the block takes precedence."""
 GATHERING_PIECE: Final = 8
-"""The cost at which one gathering step ends, from rules version 5 on.
+"""The cost budget of one step that gathers a cycle's instructions, from rules version 5 on.
 
 The core leaves a whole step to Python if one of its instructions is unusual. With long steps, a few held trades could
 take a whole market off the bulk path.
@@ -200,7 +200,7 @@ def rank_of(identifier: bytes, row: InstructionRow) -> bytes:
 
 
 def piece_of(books: Books) -> int:
-    """Return the cost after which one step of a close ends.
+    """Return the cost budget of one step in closing a cycle.
 
     The core reads the same parameter row, which a vote may have just changed.
     """
@@ -347,7 +347,7 @@ class Cycle:
         return True
 
     def return_committed(self, identifier: bytes) -> None:
-        """Reverses ``pay_in_committed`` for a trade that leaves the nets."""
+        """Undo ``pay_in_committed`` for a trade that is removed from the cycle."""
         drawn = drawn_for_cycle(self.books, identifier)
         for position, amount in drawn.items():
             asset, account, net = position[:16], position[16:], self.net(position)
@@ -362,9 +362,9 @@ class Cycle:
             recommit(self.books, self.place, identifier, require_instruction(self.books, identifier))
 
     def is_held(self) -> bool:
-        """Return whether a quarantine keeps this cash cycle open.
+        """Return whether a quarantine of the market's money keeps this cash cycle from closing.
 
-        It does if it holds locked trades, or if a debtor cannot obtain money.
+        That is so if the quarantine holds locked trades, or if a debtor that has not defaulted is short of the money.
         """
         books, money = self.books, self.market.money
         if holds_locked_trades(books, money):
@@ -392,7 +392,9 @@ class Cycle:
         self.books.put(Entry, Entry.key(self.id, rank), row)
 
     def index(self, rank: bytes, entry: Entry, on: bool) -> None:
-        """Add an entry to ``Brings`` if it is removed, else to ``Gives``. If ``on`` is false, delete it from there."""
+        """Index an entry by position: in ``Brings`` if it is removed, else in ``Gives``. If ``on`` is false, delete
+        those rows.
+        """
         for position, amount in effect_of(entry.legs).items():
             if entry.is_removed and amount > 0:
                 self.books.write(Table.NETTING, self._brings + _hashed(position) + rank, _BRINGS if on else None)

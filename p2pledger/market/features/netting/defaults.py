@@ -61,7 +61,9 @@ __all__ = ["CLOSED_OUT", "DefaultRow", "advance_default", "close_out", "default_
 
 @dataclass(frozen=True, slots=True)
 class DefaultRow(PartRow):
-    """A member's default, by ``default_id``. ``unpriced`` counts trades that gave no claim for lack of any price."""
+    """A member's default, keyed by ``default_id``. ``unpriced`` counts the trades that gave no claim because no price
+    exists.
+    """
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = DEFAULT_KIND
@@ -132,7 +134,10 @@ def _is_in_default(books: Books, market: MarketRow, account: bytes) -> bool:
 
 
 def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> list[tuple[LegRow, Fraction]] | None:
-    """Return the debtor's legs with their prices. Until outturns have prices, the legs that they replaced count."""
+    """Return the debtor's legs in a trade with their prices, or None if a price is missing.
+
+    If a reorganisation has replaced legs by outturns without a price, use the former legs.
+    """
     former = former_legs(books, trade.identifier, trade.row)
     for record_ms in (0, *sorted({each.until_ms for each in former}, reverse=True)):
         legs = [each.leg for each in former if each.until_ms == record_ms] if record_ms else trade.legs

@@ -59,7 +59,8 @@ _MAX_REVIEWS: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Guarantee(PartRow):
-    """Keyed by a market, an account and a side: its replacement cost at the last review, or 0 if that was negative.
+    """The replacement cost of one guaranteed side at its last review, or 0 if negative; keyed by market, account and
+    side.
 
     ``assets`` are those of the side's legs, by which a reorganisation finds it. Older rows get them when reviewed.
     """
@@ -73,7 +74,7 @@ class Guarantee(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class GuaranteeSum(PartRow):
-    """Keyed by a market and an account: the big-endian sum of its ``Guarantee`` rows. A sum of 0 has no row."""
+    """The sum of an account's ``Guarantee`` rows, big-endian, keyed by market and account. A sum of 0 has no row."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 12
@@ -174,7 +175,9 @@ def account_facing(market: MarketRow, legs: Sequence[LegRow]) -> bytes | None:
 
 
 def renewed(books: Books, place: BlockContext, market: MarketRow, trade: Trade) -> InstructionRow:
-    """Return the row of a failing trade, for the caller to write. A guaranteed side gets a later expiry.
+    """Return the row of a failing trade, with a later expiry if the central counterparty guarantees it.
+
+    The caller writes the row.
 
     A side that was agreed directly, or novated under an earlier rules version, counts toward the exposure from now on.
     """

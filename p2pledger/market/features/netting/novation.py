@@ -68,7 +68,10 @@ def is_guaranteed(books: Books, market: MarketRow, legs: Sequence[LegRow]) -> bo
 
 
 def has_guarantee(books: Books, market: MarketRow, trade: Trade) -> bool:
-    """Return ``is_guaranteed`` for the legs as first agreed. A transformation neither ends nor creates a guarantee."""
+    """Return whether the central counterparty guarantees a trade, judged by its legs as first agreed.
+
+    A transformation after a corporate action neither ends nor creates a guarantee.
+    """
     agreed = agreed_legs(books, trade.identifier, trade.row)
     return len(trade.legs) <= MOST_NETTED_LEGS and is_guaranteed(books, market, agreed or trade.legs)
 
@@ -87,7 +90,7 @@ def _former_side(former: Sequence[FormerLeg], account: bytes, central: bytes) ->
 
 
 def novate(books: Books, market: MarketRow, trade: Trade, *, own_references: bool = False) -> dict[bytes, Trade]:
-    """Replaces a guaranteed trade; returns the side of each account. They are due when the trade was.
+    """Replace a guaranteed trade by one side for each account, and return these sides. They are due when the trade was.
 
     With ``own_references``, a side of a matched pair keeps the reference of its own half, not that of the principal.
     """

@@ -35,7 +35,7 @@ __all__ = ["remove", "restore"]
 _MOST_EXACT: Final = 12
 _TRIES: Final = 24
 _STEPS_PER_COST: Final = 8
-"""The search steps that count as one unit of cost. A step reads and writes almost nothing."""
+"""The number of search steps that count as one unit of cost. A step reads and writes almost nothing."""
 
 
 def remove(cycle: Cycle) -> None:
@@ -60,7 +60,10 @@ def remove(cycle: Cycle) -> None:
 
 
 def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
-    """Return the rank of the entry to remove: the account's own side of a guaranteed trade, else the whole trade."""
+    """Return the rank of the entry to remove from the cycle because ``account`` is short.
+
+    A guaranteed trade is novated first, so that only this account's side is removed. Otherwise it is the whole trade.
+    """
     books, entry = cycle.books, cycle.entry(rank)
     if not has_guarantee(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
         return rank
@@ -133,7 +136,9 @@ def restore(cycle: Cycle) -> None:
 
 
 def _review(cycle: Cycle, search: _Search) -> bool:
-    """Restore the next removed instructions, or correct their short side. Return whether more may follow."""
+    """Restore the next removed instructions, or correct which side is named as short. Return whether more may
+    follow.
+    """
     page = list(islice(cycle.books.rows(Entry, Entry.prefix(cycle.id), cycle.row.payee or None), cycle.budget))
     cycle.cost += len(page) // _STEPS_PER_COST
     for key, found in page:
@@ -173,7 +178,7 @@ class _Search:
         self._tries = 0
 
     def effect(self, rank: bytes) -> dict[bytes, int]:
-        """Return how restoring an instruction would change each position's ``room``.
+        """Return how restoring an instruction would change the units that each position can still deliver.
 
         Committed units return to the cycle with their trade.
         """
@@ -234,10 +239,12 @@ class _Search:
         return next((position for position in short if self._leads_to_shortfall(position, rank)), short[0])
 
     def _leads_to_shortfall(self, start: bytes, rank: bytes) -> bool:
-        """Return whether a position's shortfall traces back to one that cannot meet its original net, ignoring this
-        entry.
+        """Return whether a position is short because of a chain that ends at a position which cannot meet its original
+        net.
 
-        A search that reaches its limit counts as a success.
+        The entry with this ``rank`` is ignored.
+
+        A search that reaches its limit returns True.
         """
         positions = [start]
         for position in positions:

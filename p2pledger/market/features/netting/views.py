@@ -88,7 +88,9 @@ def _closes_ms(read: Reading, market: MarketRow) -> int:
 
 
 def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
-    """Yield keys of queued tasks in order: at least those of these accounts' instructions; without accounts, all."""
+    """Yield the keys of queued tasks in order. With ``accounts``, tasks other than those of their instructions may be
+    omitted.
+    """
     if not (accounts and read.has_indexes):
         return (key for key, _ in read.books.rows(Due))
     keys = (due_key(item.time_ms, item.kind, item.reference) for item in queued_instructions(read, accounts))
@@ -96,7 +98,7 @@ def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
 
 
 def _forecast(read: Reading, market: MarketRow, accounts: set[bytes] | None = None) -> Cycle:
-    """Return the newest cycle in scratch books.
+    """Return a forecast of the market's newest cycle, built on a scratch copy of the state.
 
     If it is open and nets both legs, it has gathered the waiting instructions: all, or those of ``accounts``.
     """
@@ -135,7 +137,10 @@ def _cycle_line(read: Reading, books: Books, market: MarketRow, number: int) -> 
 
 
 def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes]) -> tuple[Books, CycleLine]:
-    """Return a cycle. From rules version 5 on, the forecast for some accounts enters only their instructions."""
+    """Return the books and the summary of a cycle. The newest cycle is a forecast.
+
+    From rules version 5 on, a forecast for some accounts includes only their instructions.
+    """
     # The count of the forecast would tell an outsider how many trades the accounts have.
     is_narrow = read.place.has(Gate.VIEW_INDEXES) and all(map(read.scope.may_read, accounts))
     is_newest = number in (0, market.cycle)
@@ -289,7 +294,7 @@ def _loss_lines(read: Reading, market: MarketRow, member: bytes, after: bytes) -
 
 
 def _default_of(read: Reading, market: MarketRow, member: bytes) -> tuple[str, bytes, bytes, int, int, int, int, int]:
-    """Return the fields of ``Losses`` before its lines."""
+    """Return the market, its money and a member's default, as the leading fields of a ``Losses`` response."""
     key = DefaultRow.key(default_id(market, member))
     row = read.books.row(DefaultRow, key) or DefaultRow(market.name, member, NEVER)
     money = (market.money, read.decimals(market.money) if market.money else 0)

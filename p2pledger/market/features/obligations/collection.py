@@ -95,7 +95,9 @@ def _add_arrears(
 
 
 def _is_next(books: Books, row: Obligation) -> bool:
-    """Return whether no debt ranks before or beside this one, so that paying it prefers no creditor."""
+    """Return whether an obligation ranks ahead of all others in its queue, so that paying it disadvantages no
+    creditor.
+    """
     first, _ = next(books.rows(OwedBy, OwedBy.prefix(row.debtor, row.asset)))
     income = int.from_bytes(queue_of(books, row.debtor, row.asset).income, "big")
     return first == row.queue_key and (row.cause is not DebtCause.INCOME or income == row.amount)
@@ -155,7 +157,7 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | None:
-    """Return the amount that this pass pays on an obligation, or None if it can pay no later one either."""
+    """Return the amount that this collection pass pays on an obligation, or None if the pass can pay nothing more."""
     if row.cause is DebtCause.HELD:
         return row.amount
     queue, free = queue_of(books, row.debtor, row.asset), disposable(books, place, row.asset, row.debtor)
@@ -184,7 +186,10 @@ def _next_multiple_ms(place: BlockContext, interval_ms: int) -> int:
 
 
 def _convert(books: Books, place: BlockContext, identifier: bytes, row: Obligation, action: ActionRow) -> None:
-    """Replace a debt in a redeemed bond by a debt of its redemption money, less the unpaid part that is assigned."""
+    """Replace a debt in a redeemed bond by a debt of its redemption money.
+
+    If the issuer paid only a part, the claim for the rest is assigned to the creditor and deducted.
+    """
     if awaits_claim(action, row.debtor):
         return
     reduce(books, identifier, row, row.amount)

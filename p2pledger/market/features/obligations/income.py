@@ -14,7 +14,7 @@ def issuer_debt_id(action: ActionRow, holder: bytes) -> bytes:
 
 
 def awaits_claim(action: ActionRow, holder: bytes) -> bool:
-    """Return whether an underfunded action is between two batches, and has not reached this holder yet."""
+    """Return whether an underfunded action is being paid in batches, and has not reached this holder yet."""
     return bool(action.total and action.paid_to) and action.status is ActionStatus.PAYING and action.paid_to < holder
 
 

@@ -34,7 +34,7 @@ def _convert(books: Books, place: BlockContext, change: Change, key: bytes, row:
 
 
 def convert_debt(books: Books, place: BlockContext, change: Change, identifier: bytes, row: Obligation) -> None:
-    """Replace an obligation by those that ``owed_for`` gives."""
+    """Replace an obligation in a reorganised asset by obligations in its outturns, as ``owed_for`` computes them."""
     outturn = owed_for(books, place, change, row.amount, row.creditor)
     is_exempt = row.is_outturn or _is_entitled(books, place, row)
     set_amount(books, identifier, row, outturn.pop(change.asset, 0))
@@ -44,7 +44,9 @@ def convert_debt(books: Books, place: BlockContext, change: Change, identifier: 
 
 
 def _is_entitled(books: Books, place: BlockContext, row: Obligation) -> bool:
-    """Return whether the creditor may hold the old asset. If not, it is not exempt from its outturns' holder rules."""
+    """Return whether the creditor may hold the owed asset. Only then is it exempt from the holder rules of the
+    outturns.
+    """
     try:
         require_entitled(books, place, row.asset, row.debtor, row.creditor)
     except Refused:
@@ -53,7 +55,10 @@ def _is_entitled(books: Books, place: BlockContext, row: Obligation) -> bool:
 
 
 def _restart_queue(books: Books, place: BlockContext, change: Change, key: bytes, row: Collection) -> None:
-    """Drop an unfinished pass, whose sums are in old units, and reserve the debtor's new ones."""
+    """Restart the collection of a debtor's queue after a reorganisation, and reserve the debtor's new units.
+
+    An unfinished pass is dropped, because its sums are in old units.
+    """
     if row.asset == change.asset:
         queue = replace(row, rounds=0, after=b"", distribution=())
         collect_at(books, collection_id(row.debtor, row.asset), queue, place.time_ms)

@@ -97,7 +97,7 @@ class Obligation(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OwedBy(PartRow):
-    """Index under a debtor, an asset and the position in their queue (8 bytes)."""
+    """The index of obligations by debtor, asset and position in their queue (8 bytes)."""
 
     table: ClassVar[Table] = Table.OBLIGATIONS
     kind: ClassVar[int] = 2
@@ -107,7 +107,7 @@ class OwedBy(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OwedTo(PartRow):
-    """Index under a creditor, an asset and an obligation."""
+    """The index of obligations by creditor, asset and identifier."""
 
     table: ClassVar[Table] = Table.OBLIGATIONS
     kind: ClassVar[int] = 3
@@ -115,7 +115,7 @@ class OwedTo(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Claimable(PartRow):
-    """Keyed by a creditor and an asset: the sum of its due claims on other parties (big-endian)."""
+    """The sum of a creditor's due claims on other parties, big-endian, keyed by creditor and asset."""
 
     table: ClassVar[Table] = Table.OBLIGATIONS
     kind: ClassVar[int] = 6
@@ -139,7 +139,7 @@ def obligation(books: Books, identifier: bytes) -> Obligation | None:
 
 
 def listed(books: Books, identifier: bytes) -> Obligation:
-    """Return an obligation that an index lists."""
+    """Return the obligation that an index row refers to."""
     row = obligation(books, identifier)
     assert row is not None, "the state is broken: an index lists no obligation"
     return row

@@ -47,7 +47,7 @@ def _is_allowed(books: Books, place: BlockContext, payment: Movement, beneficiar
 
 
 def release_held(books: Books, place: BlockContext, identifier: bytes, row: Obligation, amount: int) -> None:
-    """Return held money that its beneficiary has waived to the payer. A pool gets it as income to distribute."""
+    """Return held money to the payer after its beneficiary has waived it. A pool gets it as income to distribute."""
     route, purpose = (row.debtor, held_spot(identifier), row.debtor, FREE_SPOT), Purpose(row, identifier)
     move(books, place, Movement(row.asset, *route, amount, Cause.RETURN, WriteOffObligation.code, purpose))
     if asset := pooled_asset(row.debtor):

@@ -29,10 +29,13 @@ from p2pledger.primitives.text.amounts import amount_text, decimal_text
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 _MAX_TASKS: Final = 200
-"""The limit on tasks for each side, as an issuer may owe a million holders. The last names the command for the rest."""
+"""The limit on tasks for a party's debts, and separately for its claims, since an issuer may owe a million holders.
+
+The last task names the command that lists the rest.
+"""
 
 _Entry = tuple[bytes, bytes, Obligation]
-"""The key in an index, the identifier and the obligation."""
+"""A listed obligation: its key in the index, its identifier and its row."""
 
 
 def owed_by(books: Books, accounts: Iterable[bytes], after: bytes = b"") -> Iterator[_Entry]:

@@ -127,7 +127,10 @@ def require_outsider(books: Books, terms: OpenOffering, account: bytes, *, is_ca
 
 
 def _require_unordered(books: Books, place: BlockContext, identifier: bytes, asset: bytes, account: bytes) -> None:
-    """Refuse units that a regulatory order waits for, so that the bucket's prior right cannot bypass the order."""
+    """Refuse if a regulatory order holds or waits for the units that an account has set aside for an offering.
+
+    Otherwise the offering's prior right to these units would bypass the order.
+    """
     spot = spot_of(identifier)
     if held := holds_on(books, place, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_of(held[0].order))

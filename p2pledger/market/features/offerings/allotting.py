@@ -165,10 +165,10 @@ def _miss_secret(books: Books, place: BlockContext, identifier: bytes, row: Offe
 
 
 def _shares(row: OfferingRow, subscription: Subscription, step: int) -> tuple[int, int, int, int]:
-    """Return four quantities of a subscription.
+    """Return the quantities from which a subscription's award is computed.
 
-    They are the quantity filled in full, and for the marginal bid its share rounded down, the remainder of that
-    division, and its share as rounded within an over-allotment.
+    The first is the quantity that is filled in full. The others concern its bid at the marginal price: the pro-rata
+    share rounded down, the remainder of that division, and the share as it is rounded within an over-allotment.
     """
     terms, clearing = row.terms, row.clearing
     if terms.method.gives_one_lot_first:
@@ -211,7 +211,7 @@ def _rank(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow
 
 
 def _award(row: OfferingRow, subscription: Subscription, step: int) -> int:
-    """Return the award of the next subscription in the queue."""
+    """Return the quantity that is allotted to the next subscription in the delivery queue."""
     has_extra = row.clearing.extras > 0
     if row.clearing.is_drawn:
         return row.terms.lot_units * has_extra
@@ -258,7 +258,9 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: Offering
 def _exchange(
     books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, paid: int
 ) -> None:
-    """Deliver an award against its payment, or refuse. Days may have passed since the screening."""
+    """Deliver allotted units against payment, or refuse. The investor's eligibility may have changed since the
+    screening.
+    """
     account, quantity, spot = subscription.account, subscription.awarded, spot_of(identifier)
     admission.require_issuer_can_deliver(books, place, identifier, terms)
     admission.require_eligible(books, place, identifier, terms, account, quantity)

@@ -59,7 +59,11 @@ def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _follow_election(books: Books, place: BlockContext, change: Change, account: bytes, units: int) -> bool:
-    """Apply an account's election to its next campaigns, as far as its other units do not cover their claims."""
+    """Update the securities that an investor may have to return to its next campaigns, after it has elected ``units``.
+
+    Elected units count only as far as its other units do not cover the campaigns' claims. Return whether more campaigns
+    may follow.
+    """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or change.terms.kind is ReorganisationKind.TENDER:
         return False
     if change.terms.price:  # The investor has paid for these outturns, and its rights lapse.
@@ -78,7 +82,10 @@ def _follow_election(books: Books, place: BlockContext, change: Change, account:
 
 
 def _follow_stake(books: Books, change: Change, identifier: bytes, account: bytes, elected: range) -> int:
-    """Replace the elected units that a campaign could claim back by their outturns. Return the units it claimed."""
+    """Replace the elected units that one campaign could claim back from an investor by their outturns.
+
+    Return all units of the old asset that the campaign could claim.
+    """
     campaign, found = campaign_of(books, identifier), subscription_of(books, identifier, account)
     if campaign is None or found is None or found[1].account != account or not found[1].stake:
         return 0

@@ -23,14 +23,16 @@ def rank_of(terms: OpenOffering, limit: int) -> int:
 
 
 def limit_of(terms: OpenOffering, rank: int) -> int:
-    """Return the price or encoded rate of a rank. For rank 0 it is the worst that the issuer accepts."""
+    """Return the price or encoded rate that a bid's rank stands for. For rank 0 it is the worst that the issuer
+    accepts.
+    """
     if terms.method.is_by_rate:
         return rank - 1 + NO_RATE if rank else terms.max_rate
     return terms.max_price - rank + 1 if rank else terms.price
 
 
 def price_at(terms: OpenOffering, rank: int) -> tuple[int, int]:
-    """Return the unit price if this rank is the marginal one, and the part of it that is paid (``PAR`` is all)."""
+    """Return (unit price, fraction of it that is paid) if the offering clears at this rank. ``PAR`` is 100 %."""
     if not terms.method.is_by_rate:
         return limit_of(terms, rank), PAR
     per_hundred = note_price if terms.method is Method.YIELD_AUCTION else bill_price
@@ -38,7 +40,10 @@ def price_at(terms: OpenOffering, rank: int) -> tuple[int, int]:
 
 
 def _highest_price(terms: OpenOffering, rank: int) -> tuple[int, int]:
-    """Return the most that a bid can have to pay. A note's price falls with the yield only within one coupon."""
+    """Return the highest price that a bid of this rank may have to pay, in the form of ``price_at``.
+
+    A note's price falls with the yield only as long as its coupon stays the same.
+    """
     rank = max(rank, int(terms.method.is_auction))
     if terms.method is Method.YIELD_AUCTION and rank > COUPON_STEP:
         return terms.price, PAR
@@ -46,7 +51,7 @@ def _highest_price(terms: OpenOffering, rank: int) -> tuple[int, int]:
 
 
 def cost(books: Books, terms: OpenOffering, parts: Iterable[tuple[int, int, int]]) -> int:
-    """Return the money for (quantity, price, per hundred) parts."""
+    """Return the money due for (quantity, unit price, fraction of the price paid) triples, rounded up once."""
     value = sum(quantity * price * per_hundred for quantity, price, per_hundred in parts)
     security, money = require_asset(books, terms.security), require_asset(books, terms.money)
     return ceiling(value * 10**money.decimals, PRICE_SCALE * PAR * 10**security.decimals)
@@ -58,6 +63,10 @@ def funds_for(books: Books, terms: OpenOffering, bids: Iterable[tuple[int, int]]
 
 
 def step_of(books: Books, terms: OpenOffering) -> int:
-    """Return the multiple in which shares of a pool are allotted: lots, or whole units beyond a first lot."""
+    """Return the multiple to which pro-rata allotments are rounded.
+
+    It is the lot, unless each investor first gets one lot: then it is the greatest common divisor of the lot and a
+    whole unit.
+    """
     whole = 10 ** require_asset(books, terms.security).decimals
     return gcd(terms.lot_units, whole) if terms.method.gives_one_lot_first else terms.lot_units

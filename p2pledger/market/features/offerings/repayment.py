@@ -89,7 +89,9 @@ def due_back(books: Books, row: OfferingRow, stake: Subscription, units: int, ke
 
 
 def with_claim(row: OfferingRow, campaign: CampaignRow, stake: Subscription, share: int) -> Subscription:
-    """Return a stake that claims its share of the unreleased money, against the same part of its securities.
+    """Return an investor's subscription with a claim to ``share`` of a campaign's unreleased money.
+
+    In return, the investor must give back the same proportion of its securities as is unreleased.
 
     The securities are rounded to the nearest unit, or the buyer of a single share could keep it for its upfront part.
     """

@@ -35,7 +35,7 @@ from p2pledger.primitives.schema.forms import Formed, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 32
-"""The subscriptions or levels that one run of a task reads."""
+"""The number of subscriptions or price levels that one run of a task reads."""
 _OUTAGE_MS: Final = 3_600_000
 
 
@@ -91,7 +91,7 @@ class Result(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Clearing:
-    """The allotment at the marginal price level: bids totalling ``demand`` share ``pool``. Better levels took
+    """The allotment at the marginal price: bids for ``demand`` units share ``pool`` units, after better bids took
     ``before``.
 
     ``rounded_down`` and ``rounded`` are the sums of their shares by both roundings. ``extras`` is the number of steps,
@@ -153,7 +153,9 @@ class OfferingRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Proceeds(Formed):
-    """An amount of an asset, in its units after the reorganisations up to ``since_ms``."""
+    """An amount of an asset that an investor got by an election, in the units after the reorganisations up to
+    ``since_ms``.
+    """
 
     asset: bytes
     amount: int
@@ -202,7 +204,7 @@ class Subscription(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Subscriber(PartRow):
-    """Keyed by an offering and a party: the number of its subscription."""
+    """The number of a party's subscription to an offering, keyed by offering and party."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 2
@@ -220,7 +222,7 @@ class Participant(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BidLevel(PartRow):
-    """Keyed by an offering and a rank: the quantity bid. The state keeps the levels sorted, best first."""
+    """The total quantity bid at one price, keyed by offering and rank. Key order puts the best price first."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 4
@@ -230,7 +232,9 @@ class BidLevel(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class QueueEntry(PartRow):
-    """Keyed by an offering, a score of 32 bytes and a subscription's number: the queue for delivery."""
+    """A subscription's place in the delivery queue, keyed by offering, a 32-byte score and the subscription's
+    number.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 5
@@ -246,7 +250,7 @@ class OfferingOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LeadAsset(PartRow):
-    """Keyed by a campaign and an asset: the lead investor's locked securities, or one of their outturns."""
+    """Marks an asset as the lead investor's locked securities or one of their outturns, keyed by campaign and asset."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 8
@@ -328,11 +332,11 @@ class CampaignRow(PartRow):
     claims: int = 0
 
     def stakes(self, row: OfferingRow) -> int:
-        """Return the sum of the stakes that have not left."""
+        """Return the money paid by the investors who have not left the campaign."""
         return row.raised - self.left
 
     def rest(self, row: OfferingRow) -> int:
-        """Return the unreleased money of these stakes, before a stop shares it."""
+        """Return the unreleased money of the investors who have not left, before a stop shares it out."""
         return row.raised - self.left_with - self.released
 
     @property
@@ -424,7 +428,7 @@ def change_level(books: Books, identifier: bytes, rank: int, change: int) -> Non
 def free(
     books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot, amount: int, operation: int = 0
 ) -> None:
-    """Return units in a spot to their account's free units. No guard can refuse that."""
+    """Move units from a spot back to their account's free units. No guard can refuse this."""
     if amount:
         move(books, place, Movement(asset, account, spot, account, FREE_SPOT, amount, Cause.RETURN, operation))
         debts.reserve(books, account, asset, amount)  # A debtor must not pass them on before they are collected.
@@ -478,7 +482,7 @@ def wind_up(
     reason: str = "",
     operation: int = 0,
 ) -> None:
-    """Begin to return all that an offering or a funded campaign holds."""
+    """Begin to return all money and securities that an offering or a funded campaign holds."""
     status = Status.REFUNDING if row.status.holds_securities else Status.CLOSING
     proceed(books, identifier, replace(row, outcome=outcome, reason=reason), status, place.time_ms)
     if status is Status.REFUNDING:
@@ -486,7 +490,7 @@ def wind_up(
 
 
 def finish(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:
-    """End an offering that holds nothing any more, from within its task."""
+    """Mark an offering as ended, once it holds no units. Call this only from the offering's scheduled task."""
     for account in filter(None, (row.terms.by, row.terms.witness)):
         involve(books, identifier, account, False)
     books.put(OfferingOf, OfferingOf.key(row.terms.security, identifier), None)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class EndedOffer(PartRow):
-    """The terms of one lot, under the UTC day on which the offer ended and its identifier."""
+    """The terms of one lot of an ended offer, keyed by the UTC day on which it ended and its identifier."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 200

@@ -46,7 +46,7 @@ __all__ = ["RULES", "OfferRow", "end_offer", "expire_offer", "withdraw_for_order
 
 @dataclass(frozen=True, slots=True)
 class OfferRow(TableRow):
-    """OFFERS: an open offer. Amounts are for one lot, and ``lots`` are left. The row is deleted with the last lot."""
+    """An open standing offer. Amounts are for one lot, and ``lots`` are left. The row is deleted with the last lot."""
 
     table: ClassVar[Table] = Table.OFFERS
 

@@ -25,9 +25,9 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 def _order_of(block: ExecutedBlock, task: Seizing) -> tuple[OrderRow | None, bytes]:
-    """Return the regulatory order behind a seizure task, which does not store it.
+    """Return the regulatory order behind a seizure task, and its identifier. The task does not store them.
 
-    A holding has one such task at a time, so it is the newest order that fits.
+    A holding has one such task at a time, so the newest order that fits is the right one.
     """
     fitting = (
         (order, identifier)

@@ -28,8 +28,9 @@ from p2pledger.primitives.frozen_records import replace
 
 @dataclass(frozen=True, slots=True)
 class DeferredOrder(PartRow):
-    """A regulatory order that waits for a conversion: its asset (empty for all), and the time as of which it counts
-    units.
+    """A regulatory order that waits for a reorganisation's conversion to end.
+
+    ``asset`` is its asset, or empty for all. Its quantity counts the units as they were at ``units_ms``.
     """
 
     table: ClassVar[Table] = Table.SHARED

@@ -67,7 +67,7 @@ def check_orders(version: Readable) -> list[str]:
 
 
 def _is_listed_apart(books: Books, account: bytes) -> bool:
-    """Return whether an account is listed among its party's finished programs.
+    """Return whether an account belongs to a finished program, which its party lists separately.
 
     Its flag may then be out of date. A sweep, its only way to pay, sets the flag first.
     """

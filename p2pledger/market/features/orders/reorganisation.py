@@ -51,13 +51,17 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 _MAX_ROWS: Final = 512
-"""A freeze of a party that has more rows than this freezes the outturn in all of the party's accounts."""
+"""The limit on a party-wide freeze's rows. Above it, outturns are frozen in all of the party's accounts, not one by
+one.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Restated(PartRow):
-    """An order's progress in a conversion, by subject, order and conversion scope: how many old units of its quantity
-    and of its base have been converted, and how many new units they have become.
+    """A regulatory order's progress through a conversion, keyed by subject, order and conversion scope.
+
+    For both its held quantity and its base, it counts the old units converted so far and the new units that they
+    became.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -79,7 +83,7 @@ def _over(books: Books, subject: bytes, asset: bytes, identifier: bytes) -> Orde
 
 
 def _added(quantity: int, more: int) -> int:
-    """Return ``quantity + more``, which is ``EVERYTHING`` only if ``quantity`` is."""
+    """Return ``quantity + more``, capped below ``EVERYTHING``. A ``quantity`` of ``EVERYTHING`` stays unchanged."""
     return quantity if quantity == EVERYTHING else min(quantity + more, EVERYTHING - 1)
 
 
@@ -167,7 +171,10 @@ def _follow_hold(
     units: int,
     credits: Sequence[Credit],
 ) -> None:
-    """Count a position toward an order's quantity and base. Free units come first, as when orders are served."""
+    """Count a converted position toward a regulatory order's quantity and base, and hold its share of the outturns.
+
+    Free units are counted first, as when an order is executed.
+    """
     holds = min(over.holds, over.base) if subject == account else 0
     if not (quantity := over.all_hold or holds):
         return
@@ -219,7 +226,7 @@ def follow_election(
     accepted: int,
     credits: Sequence[Credit],
 ) -> None:
-    """Extend ``holds_on_election`` to the credits that an election of ``units`` has just received.
+    """Extend the regulatory orders that held elected units (``holds_on_election``) to the outturns just received.
 
     A deferred order with a quantity reaches only as many accepted units as its subject's other units fall short.
     """

@@ -213,7 +213,8 @@ def _execute_deferred(
 ) -> None:
     """Execute a deferred order, which can no longer be refused.
 
-    If fewer units than its quantity are in reach, it takes those. It holds the units that it cannot execute on.
+    If fewer units than its quantity are in reach, it takes those. If it cannot be executed on some units, it freezes
+    them instead.
     """
     if deferred.asset:
         require_asset(books, deferred.asset)  # This postpones the task.
@@ -322,7 +323,9 @@ def _lift(books: Books, place: BlockContext, identifier: bytes, release: OrderRo
 
 
 def _freeze(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, left_out: bytes = b"") -> None:
-    """Write one row for the subject if later credits are caught, else one row for each existing holding."""
+    """Write the rows of a freeze: one for its subject if it covers later credits, else one for each existing
+    holding.
+    """
     quantity = order.quantity or EVERYTHING
     if order.party or order.account:
         subject, all_accounts = subject_of(order)

@@ -161,7 +161,9 @@ def seize(
 
 
 def _named_spots(books: Books, order: OrderRow) -> list[Spot]:
-    """Return the spots that an order names, in its sequence. ``order_short`` if a reference has none in its buckets."""
+    """Return the spots that an order names, in its sequence. Refuse with ``order_short`` if a reference has no spot in
+    the order's buckets.
+    """
     named = []
     for reference in order.only:
         spots = [Spot(bucket, reference) for bucket in order.buckets if bucket is not Bucket.FREE]
@@ -198,7 +200,10 @@ def _reach(
     amount: int,
     limits: OrderLimits,
 ) -> tuple[int, Encumbrancer | None]:
-    """Apply the table of powers to one spot. Return the units reached, and the prior right to wait for, if any."""
+    """Apply a seizure to one spot, as the table of powers prescribes.
+
+    Return the units reached, and the prior right that the order must wait for, if any.
+    """
     outcome = TABLE[spot.bucket, order.power]
     if outcome is Outcome.REFUSED:
         raise Refused(Reason.OUT_OF_REACH, rule=f"{spot.bucket.name.lower()} x {order.power.name.lower()}")

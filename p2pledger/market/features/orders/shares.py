@@ -51,7 +51,7 @@ def finish_seizures(books: Books, place: BlockContext, budget: int) -> bool:
 
 
 def seize_shares(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: takes the parts of the next customers."""
+    """Scheduled task: seizes the shares of the next customers of an omnibus account."""
     if (row := books.row(Seizing, Seizing.key(reference))) is None:
         return 1
     books.put(Seizing, Seizing.key(reference), None)

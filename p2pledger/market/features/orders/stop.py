@@ -89,7 +89,10 @@ class StopMarketRule:
 
 
 def _following(books: Books, stop: MarketStop) -> MarketStop:
-    """Join a new stop to the last one. It must not erase the allowance of tasks that have yet to run."""
+    """Return a new stop merged with the previous one, if that is in force or ended less than a day ago.
+
+    Tasks that have yet to run must keep the extra time that the previous stop gave them.
+    """
     last, now_ms = books.row(MarketStop, STOP_KEY), stop.began_ms
     if last is None or (last.resumed_ms and now_ms >= last.resumed_ms + DAY_MS):
         return stop

@@ -26,14 +26,16 @@ _ROWS_PER_UNIT: Final = 32
 
 
 def begin_summing(books: Books, place: BlockContext) -> None:
-    """Start the sums if the network has none yet. The first page is added at once."""
+    """Start building the sums of paid-in and pledged units, if the network has none. The first page is added at
+    once.
+    """
     if place.has(Gate.BOUNDED_ORDERS) and books.row(Summed, SUMMED_KEY) is None:
         books.put(Summed, SUMMED_KEY, Summed())
         sum_buckets(books, place, bytes(32))
 
 
 def sum_buckets(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: adds the next page of encumbrances to the sums."""
+    """Scheduled task: adds the next page of encumbrances to the sums of paid-in and pledged units."""
     summed = books.row(Summed, SUMMED_KEY)
     if summed is None or summed.is_complete:
         return 1

@@ -69,7 +69,7 @@ _OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
 MERGE_PAGE: Final = 128
 _PAGE_COST: Final = 16
 _TOP: Final = frozenset({Role.BANK, Role.DEPOSITORY})
-"""The custodian roles that need no upper account."""
+"""The custodian roles that need no account with a custodian in a higher tier."""
 
 
 class RegisterPartyRule:

@@ -25,7 +25,10 @@ def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
     @cache
     def running_totals(asset: bytes) -> dict[bytes, int]:
-        """Return the running total at each queued payment. A bank reads its whole queue, a customer only the head."""
+        """Return the cumulative amount of a payment queue up to each payment, by identifier.
+
+        The bank gets the whole queue, and a customer only the first ``MOST_AT_ONCE`` payments.
+        """
         is_bank = require_asset(read.books, asset).issuer in accounts
         queue = dict(islice(queue_of(read.books, asset), None if is_bank else MOST_AT_ONCE))
         return dict(zip(queue, accumulate(queue.values()), strict=True))

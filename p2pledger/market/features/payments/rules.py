@@ -66,9 +66,9 @@ __all__ = [
 DAY_MS: Final = 86_400_000
 """How long a payment without its own expiry may wait."""
 FIRST_RETRY_MS: Final = 1_000
-"""Time after which a waiting payment is tried again; it doubles with each try."""
+"""The delay before a queued payment's first retry. It doubles with each attempt."""
 MOST_RETRY_MS: Final = 60_000
-"""Longest time between two tries."""
+"""The longest delay between two attempts to settle a queued payment."""
 MOST_AT_ONCE: Final = 64
 """The most queued payments that one operation or scheduled task tries to settle."""
 
@@ -84,12 +84,14 @@ class PaymentStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Payment(TableRow):
-    """PAYMENTS: a payment from one bank's customer to another's.
+    """A payment from one bank's customer to another's.
 
-    ``entry_``: when it was submitted; ``end_``: when it was settled, cancelled or returned, 0 while it waits.
-    ``reason``: why it was returned (a reason code; ``wrong_time`` where it expired), or 0. ``position``: its number in
-    the queue; ``next_ms``: when it is tried next, or expires; ``tries``: how often its timer has retried it. These are
-    0 if it never waited.
+    The ``entry_`` fields say when it was submitted. The ``end_`` fields say when it was settled, cancelled or returned,
+    and are 0 while it waits. ``reason`` is the reason code for which it was returned (``wrong_time`` if it expired), or
+    0.
+
+    ``position`` is its number in the queue, ``next_ms`` the time of its next attempt or its expiry, and ``tries`` the
+    number of timed retries. These are 0 if it never waited.
     """
 
     table: ClassVar[Table] = Table.PAYMENTS
@@ -113,7 +115,7 @@ class Payment(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Waiting(TableRow):
-    """PAYMENT_QUEUE: a payment that waits, by its bank's money and its number in the queue."""
+    """A queued payment, keyed by its bank's money and its number in the queue."""
 
     table: ClassVar[Table] = Table.PAYMENT_QUEUE
 

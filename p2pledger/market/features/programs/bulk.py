@@ -30,7 +30,9 @@ def records_in(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def told_by(record: bytes) -> Iterator[Movement | Run]:
-    """Yield the items for a call that the core ran: the same that the Python rule appends to ``Books.told``."""
+    """Yield the movements and the run of a call that the core executed, as the Python rule appends them to
+    ``Books.told``.
+    """
     fields: Any = decode_own(record, what="the record of a call")
     program, caller, data, limit, used, pc, output, logs, loads, answers, movements = fields
     purpose = Purpose(ProgramPayment(program), program)

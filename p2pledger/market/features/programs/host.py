@@ -61,7 +61,9 @@ _PRICE_ONE: Final = 10**18
 _MAX_NAME_BYTES: Final = 64
 _NO_CODE: Final = core.evm.AccountState()
 SYSTEM_STATE: Final = core.evm.AccountState(b"\xfe")
-"""The system address has placeholder code, because compilers refuse to call an address without any."""
+"""The EVM state of the system address. It has placeholder code, because compiled programs refuse to call an address
+without code.
+"""
 _GUARDED: Final = ~int(AccountFlag.PROGRAM)
 _Call = core.evm.SystemCall
 
@@ -84,7 +86,11 @@ class _OutOfGas(Exception):
 
 
 class Host:
-    """One run of ``program``. ``origin`` has signed it, or has asked for the wake-up. Movements carry ``operation``."""
+    """The EVM's host for one run of ``program``.
+
+    ``origin`` is the account that signed the call or asked for the wake-up. ``operation`` is the code recorded in its
+    movements.
+    """
 
     __slots__ = (
         "_allowances", "_gas", "_operation", "_origin", "_permissions", "_place", "_program", "_savepoints", "_used",
@@ -107,12 +113,13 @@ class Host:
         self.with_code: list[bytes] = []
         self.loads: dict[bytes, bytes] = {}
         self.answers: list[tuple[bool, int, bytes]] = []
-        """The answers of system functions.
+        """The results of the system functions that the run has called.
 
-        With the two attributes before it, they record the EVM's inputs, so that an index can trace the run later.
+        Together with ``with_code`` and ``loads``, they record the EVM's inputs, so that an index can trace the run
+        later.
         """
         self.outage_ms = 0
-        """The outage that delayed the wake-up which this run consumes."""
+        """The milliseconds of outage that delayed the wake-up which this run consumes."""
         self._savepoints: list[tuple[Mark, Mapping[bytes, int]] | None] = []
         self._permissions: int | None = None
         self._gas = self._used = 0
@@ -246,7 +253,11 @@ class Host:
         return self._price(self._account(call, 0), _text(call, 1), self._day(call, 2))
 
     def final_price(self, call: _Call) -> bytes:
-        """Return ``price`` as it was before the first merger or spin-off since a day, and that event's record date."""
+        """Return the last published price before the first merger or spin-off since a day, and that event's record
+        date.
+
+        Return zeros if there was no such event.
+        """
         publisher, name, day = self._account(call, 0), _text(call, 1), self._day(call, 2)
         since_day, assets = self._day(call, 3), [each for each in assets_named(name) if self.books.asset(each)]
         for asset in assets:

@@ -82,7 +82,10 @@ def wake(books: Books, place: BlockContext, program: bytes) -> int:
 
 
 def resume_wake_ups(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: admits the waiting wake-ups that are sure to fit. At their own times they precede newer tasks."""
+    """Scheduled task: admits as many waiting wake-ups as are sure to get gas.
+
+    They keep their original times, so they run before newer tasks.
+    """
     party, again_ms = (books.row(LastAdmitted, LastAdmitted.key()) or LastAdmitted(NOBODY)).party, []
     for _ in range(min(place.gas.wake_ups_left(), _RESUME_PAGE)):
         if (key := _next_waiting(books, party)) is None:
@@ -107,7 +110,9 @@ def _next_waiting(books: Books, party: bytes) -> bytes | None:
 
 
 def clear(books: Books, place: BlockContext, program: bytes) -> int:
-    """Scheduled task: deletes a page of a finished program's storage. At last it frees its files and its quota."""
+    """Scheduled task: deletes a page of a finished program's storage. After the last page it frees the files and the
+    quota.
+    """
     row = require_program(books, program)
     keys = [key for key, _ in islice(books.rows(Slot, Slot.prefix(program)), CLEAR_PAGE)]
     for key in keys:

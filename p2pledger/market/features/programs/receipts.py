@@ -24,7 +24,7 @@ def runs_in(told: Iterable[object], *, has_failed: bool) -> list[Run]:
 
 
 def stored(told: Run, place: BlockContext) -> StoredRun:
-    """Return the fields of a ``RunReceipt``."""
+    """Return the fields of a run that its transaction's receipt stores (``RunReceipt``)."""
     run, output = told.report, told.report.output
     is_hashed = len(output) > MAX_STORED_OUTPUT and place.has(Gate.RECEIPTS_PROVE_RESULTS)
     digest = events_hash(run.events, output if is_hashed else b"")

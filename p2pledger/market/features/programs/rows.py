@@ -34,7 +34,7 @@ class File(IntEnum):
 
     CODE = 0
     BYTECODE = 1
-    """the creation code with its arguments, which a reader needs in order to verify the program"""
+    """The creation code with its arguments, which a reader needs in order to verify the program."""
     SOURCE = 2
     ABI = 3
 
@@ -51,7 +51,7 @@ class FileRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Slot(PartRow):
-    """Keyed by a program and a storage key: a value that is not zero."""
+    """One non-zero value in a program's storage, keyed by program and storage key."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 3
@@ -61,7 +61,7 @@ class Slot(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Quota(PartRow):
-    """Keyed by a party: its programs that are not cleared yet, and the slots reserved for them."""
+    """A party's usage of its quota: its programs that are not cleared yet, and the storage slots reserved for them."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 4
@@ -101,7 +101,7 @@ class Failing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Waiting(PartRow):
-    """Keyed by a party, a due time and a program: a wake-up that waits for gas."""
+    """A wake-up that waits for gas, keyed by party, due time and program."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 7

@@ -38,7 +38,8 @@ _NOT_STARTED: Final = core.evm.Result(core.evm.Status.OUT_OF_GAS, 0, 0, b"", 0, 
 class Inputs(NamedTuple):
     """The inputs of a run. With its report and the code of ``programs``, they suffice to repeat it.
 
-    ``gas`` is one more than the EVM got, and 0 if it did not start. Each of ``loads`` is address, key and value.
+    ``gas`` is one more than the EVM got, and 0 if it did not start. Each item of ``loads`` is one storage read: its
+    address, key and value.
     """
 
     sender: bytes
@@ -105,7 +106,9 @@ def _execute(host: Host, place: BlockContext, message: core.evm.Message) -> core
 
 
 def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.Result) -> tuple[core.evm.Result, str]:
-    """Fail a deployment whose code needs an instruction that the EVM lacks, and return its name with the result.
+    """Scan a deployment's code, and fail the deployment if it needs an instruction that this EVM lacks.
+
+    Return the result, and a text that names the missing instruction, if any.
 
     A constructor has shown its needs by running, so it is scanned only to explain a failure without a reason. Its
     remaining gas bounds the scan and pays for it, whatever the result.

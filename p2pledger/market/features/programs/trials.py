@@ -51,7 +51,10 @@ MAX_FIRST_STEP: Final = 250_000
 TRACE_PAGE: Final = 2_048
 _STACK_WORDS: Final = 7
 _MAX_WORDS: Final = 8_000_000
-"""The limit on stack and call data words in all steps up to a page's end. The tracer copies them, and no gas pays."""
+"""The limit on the words of stack and call data in all steps up to the end of a trace's page.
+
+The tracer copies these words, and no gas pays for that.
+"""
 _DATA_SIZE_AT: Final = {"CALL": 5, "CALLCODE": 5, "DELEGATECALL": 4, "STATICCALL": 4}
 """The position of each instruction's data size argument, counted from the top of the stack."""
 _MAX_MEMORY_WORDS: Final = 2**16
@@ -97,7 +100,7 @@ def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
 
 
 def program_trace(read: Reading, fields: Fields) -> ProgramTrace:
-    """A page of the steps of that simulation."""
+    """A page of the EVM steps of a simulated deployment, call or wake-up."""
     operation, time_ms, books = _operation(read, fields), _time_ms(fields), Books(read.version)
     tracer = Tracer(fields.integer("first", most=MAX_FIRST_STEP))
     _execute(books, _place(read, time_ms), operation)

@@ -12,7 +12,7 @@ from p2pledger.primitives.responses.views import TaskLine
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the running time locks that these accounts should check."""
+    """Yield a task for each pending recovery or change of guardians that these accounts should check."""
     for key, row in read.queued(PENDING_RECOVERIES, accounts, DueKind.RECOVERY):
         yield from recovery_tasks(read, DueItem(row.effective_ms, DueKind.RECOVERY, key[1:33]), accounts)
     for key, change in read.queued(GUARDIANS_CHANGES, accounts, DueKind.GUARDIANS):

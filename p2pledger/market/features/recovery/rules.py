@@ -66,7 +66,7 @@ class RecoveryStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class GuardiansRow(PartRow):
-    """Keyed by account: its recovery policy."""
+    """An account's recovery policy, keyed by account."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 0
@@ -79,7 +79,7 @@ class GuardiansRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class GuardiansChange(PartRow):
-    """Keyed by account: the recovery policy that waits to replace the present one."""
+    """The recovery policy that waits to replace an account's present one, keyed by account."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 1
@@ -93,7 +93,7 @@ class GuardiansChange(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecoveryRow(PartRow):
-    """Keyed by account: its latest recovery."""
+    """An account's latest key recovery, keyed by account."""
 
     table: ClassVar[Table] = Table.RECOVERY
     kind: ClassVar[int] = 2
@@ -101,13 +101,13 @@ class RecoveryRow(PartRow):
     number: int
     by: tuple[bytes, ...]
     versions: tuple[int, ...]
-    """The version of each policy of ``by`` at the time of signing."""
+    """The version of each signing policy of the accounts in ``by``, at the time when they signed."""
     document: bytes
     """The document of the regulators' order; empty if guardians started the recovery."""
     policy: Policy
     effective_ms: int
     suspended: tuple[Policy, ...]
-    """The signing policy that is suspended during the recovery, or none."""
+    """The account's signing policy that is suspended during the recovery; empty if none is."""
     status: RecoveryStatus = RecoveryStatus.PENDING
 
 

@@ -18,7 +18,9 @@ __all__ = ["delayed", "retry_ms"]
 
 
 def delayed(books: Books, place: BlockContext, agreement: bytes, before: Delay, failure: Delay) -> Delay:
-    """Return the delay after another failed attempt. A side that was not short before gets the whole grace period."""
+    """Return a repo's ``Delay`` after another failed attempt. A side that was not short before gets the whole grace
+    period.
+    """
     deadline_ms = before.deadline_ms
     if not deadline_ms or any(account not in before.short for account in failure.short):
         terms = require_agreement(books, agreement).terms

@@ -43,7 +43,7 @@ class Delivery:
     owned: Counter[tuple[bytes, bytes]] = field(default_factory=Counter)
     pledged: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
     steps: list[tuple[BusinessCause, RepoRow | DebtRow]] = field(default_factory=list)
-    """The events that the delivery settles, for statements. Margin needs none."""
+    """The repo events that the delivery settles, for account statements. Margin movements have no entry."""
 
     def transfer(self, asset: bytes, giver: bytes, taker: bytes, amount: int) -> None:
         """Add a transfer from ``giver`` to ``taker``. A negative amount goes the other way."""
@@ -55,7 +55,7 @@ class Delivery:
         self.pledged[asset, account, reference] += amount
 
     def change(self, cause: BusinessCause, before: RepoRow, *after: RepoRow) -> None:
-        """Add the collateral movements by which one repo becomes others."""
+        """Add the collateral movements that result from replacing the repo ``before`` by the repos ``after``."""
         self.steps.append((cause, before))
         for row, sign in ((before, -1), *((row, 1) for row in after)):
             for asset, units in row.collateral.items() if row.is_running else ():
@@ -70,7 +70,9 @@ class Delivery:
             move(books, place, movement)
 
     def attempt(self, books: Books, place: BlockContext) -> Delay | None:
-        """For scheduled tasks: move everything, or move nothing and return the cause and who is short."""
+        """Make all movements, for a scheduled task. If one fails, move nothing and return the cause and the sides that
+        are short.
+        """
         mark, why, short, is_forbidden = books.mark(), "", set(), False
         for movement in self._movements(books):
             try:

@@ -73,8 +73,9 @@ def _sides(books: Books, identifier: bytes) -> Iterator[bytes]:
 def _open_repo(
     books: Books, place: BlockContext, identifier: bytes, code: int, by: bytes = b""
 ) -> tuple[RepoRow, Prices]:
-    """Return an open repo with its income noted, and today's prices. Refuse unless both sides, or ``by``, may change
-    it.
+    """Return an open repo with its income up to date, and today's prices.
+
+    Refuse unless ``by``, or else both sides, have permission for the operation ``code``.
     """
     row = require_repo(books, identifier)
     require(row.is_open, f"the repo is {row.status.name.lower().replace('_', ' ')}")

@@ -88,9 +88,9 @@ def _income_ends_ms(books: Books, row: RepoRow) -> int:
 
 
 def since_agreed_start(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
-    """Return a repo after a step.
+    """Return ``row``, the repo after a step, with its income counted from the agreed start where that applies.
 
-    A pledge that starts at its first attempt passes on the income since its agreed start.
+    It applies to a pledge that starts at its first attempt, even if the ledger made that attempt late.
     """
     if before.is_running or before.passes_title or before.delay.why or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return row
@@ -99,7 +99,7 @@ def since_agreed_start(books: Books, place: BlockContext, before: RepoRow, row: 
 
 
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
-    """Write the debts for record dates that have ended, and return the updated repos.
+    """Record the income that these repos owe for record dates that have ended, and return the updated repos.
 
     The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
     record date that waits for a reorganisation concerns the new units, so it counts once it has ended. Before rules
@@ -147,7 +147,7 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], conve
 
 
 def _limited(place: BlockContext, amount: int) -> int:
-    """Return an amount, which rules version 4 limits to 64 bits."""
+    """Return the amount unchanged, or capped at 64 bits up to rules version 4."""
     return amount if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(amount, U64_MAX)
 
 

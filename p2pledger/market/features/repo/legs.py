@@ -49,7 +49,7 @@ from p2pledger.primitives.market.repos import (
 __all__ = ["release_idle_margin", "settle_repo", "step", "with_late_days"]
 
 _COST: Final = 8
-"""The cost of one attempt to settle a repo, in settled legs."""
+"""The cost of one attempt to settle a repo, counted in settled legs."""
 _WHILE_CLOSED_MS: Final = 60_000
 
 
@@ -115,8 +115,11 @@ def _after_outage(books: Books, place: BlockContext, calendar: CalendarRow, row:
 def _after_backlog(
     books: Books, place: BlockContext, calendar: CalendarRow, group: list[RepoRow], day: int
 ) -> tuple[list[RepoRow], int]:
-    """Return the repos and the cost of a trial. If a backlog held a late seller's task over midnight and the seller
-    could settle now, its repo bears no interest from the task's day up to ``day``, the first on which it can settle.
+    """Return these repos without interest for the days that a backlog cost a late seller, and the cost of checking
+    that.
+
+    This applies if the backlog delayed the task past midnight, and a trial shows that the seller could settle now. No
+    interest accrues from the task's day up to ``day``, the first day on which the repo can settle.
     """
     if not place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):
         return group, 0

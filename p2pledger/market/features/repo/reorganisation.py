@@ -69,8 +69,9 @@ def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes,
 
 
 def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> RepoRow:
-    """Set ``noted_ms`` so that the outturns earn the income of record dates that waited for them, and of no earlier
-    ones.
+    """Return a converted repo with ``noted_ms`` set, the time up to which its income has been processed.
+
+    The outturns then earn the income of the record dates that waited for them, and of no earlier ones.
     """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return replace(row, noted_ms=place.time_ms)
@@ -83,7 +84,10 @@ def _dated(books: Books, place: BlockContext, before: RepoRow, row: RepoRow) -> 
 def _owed(
     books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, agreement: bytes
 ) -> dict[bytes, int]:
-    """Return ``owed_for`` these units. The agreement's publishers price lapsing rights quoted in its currency."""
+    """Return the amounts that replace a debt of ``units`` after a reorganisation (``owed_for``).
+
+    The agreement's publishers price lapsing rights, if these are quoted in its currency.
+    """
     terms = require_agreement(books, agreement).terms
     publishers = terms.publishers if terms.money[:12] == change.terms.money[:12] else ()
     return owed_for(books, place, change, units, creditor, publishers)

@@ -31,7 +31,9 @@ def _retire(books: Books, place: BlockContext, key: bytes, row: RepoRow) -> int:
 
 
 def needs_of_debt(books: Books, place: BlockContext, key: bytes, row: DebtRow) -> Iterator[Need]:
-    """Keep the corporate action behind a debt of manufactured income, whose terms the collection needs."""
+    """Yield the need to retain the corporate action behind a debt of manufactured income. Collection reads its
+    terms.
+    """
     return needs_of_action(books, row.action)
 
 

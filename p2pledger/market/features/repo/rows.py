@@ -81,7 +81,7 @@ class RepoStatus(IntEnum):
     CANCELLED = 3
     """The repo never started."""
     REPLACED = 4
-    """Replaced by a roll, a change of rate or a novation."""
+    """The repo was replaced by a roll, a change of rate or a novation."""
     CLOSED_OUT = 5
 
 
@@ -174,16 +174,16 @@ class RepoRow(PartRow):
     end_day: int
     income: IncomeTo
     owed: int
-    """The cash with its interest up to ``owed_day``."""
+    """The repo's cash amount plus the interest accrued up to ``owed_day``."""
     owed_day: int
     package: bytes
-    """Shared by the pieces of a repo, by its successors, and by repos that were paired off."""
+    """An identifier shared by the pieces of a repo, by its successors, and by repos that were paired off."""
     pledged_under: bytes
     """The reference of the repo's pledged units. A successor keeps it, so they never become free in between."""
     status: RepoStatus = RepoStatus.PENDING
     next_ms: int = 0
     noted_ms: int = 0
-    """Record dates that ended up to this time have been processed."""
+    """The time up to which record dates have been processed for the repo's income."""
     delay: Delay = ON_TIME
     paired_with: bytes = b""
     roll_to: int = 0
@@ -252,7 +252,7 @@ class RepoRow(PartRow):
         return min(self._exact_price(day), U64_MAX)
 
     def amount_due(self, place: BlockContext, day: int) -> int:
-        """Return the repurchase price without its limit of 64 bits, from rules version 5 on."""
+        """Return the repurchase price on a day. Before rules version 5 it is capped at 64 bits."""
         return self._exact_price(day) if place.has(Gate.EXACT_CONTRACT_AMOUNTS) else self.repurchase_price(day)
 
     def _exact_price(self, day: int) -> int:
@@ -300,7 +300,7 @@ class DebtRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class AgreementOf(PartRow):
-    """The index of master agreements by account. The key holds all its data."""
+    """The index of master agreements by account. The row is empty, because its key holds all the data."""
 
     table: ClassVar[Table] = Table.REPOS
     kind: ClassVar[int] = 4
@@ -308,7 +308,7 @@ class AgreementOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RepoUnder(PartRow):
-    """The index of open repos by agreement. The key holds all its data."""
+    """The index of open repos by agreement. The row is empty, because its key holds all the data."""
 
     table: ClassVar[Table] = Table.REPOS
     kind: ClassVar[int] = 5

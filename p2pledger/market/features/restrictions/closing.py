@@ -52,7 +52,10 @@ from p2pledger.primitives.text.dates import DAY_MS
 PAGE: Final = 16
 """The number of participants that one run of the task processes."""
 _OUTAGE_MS: Final = 3_600_000
-"""A deadline that is served later than this may have passed during an outage. Silence then waives no right."""
+"""The delay beyond which a deadline may have passed during an outage.
+
+The phase is then extended, so that silence does not waive a right.
+"""
 _RECEIVERS_FAULT: Final = (Reason.INELIGIBLE, Reason.HOLDER_LIMIT, Reason.OVERFLOW)
 
 
@@ -139,7 +142,10 @@ def _exchange(
     buyer: tuple[bytes, Participant],
     quantity: int,
 ) -> tuple[Side | None, str]:
-    """Deliver against payment; or move nothing, and return the side that a guard stops, with the reason."""
+    """Deliver shares against payment, and return (None, "").
+
+    If a guard refuses, move nothing and return the side that must drop out, with the reason.
+    """
     payment = value_of(books, row, row.done + quantity) - value_of(books, row, row.done)
     mark = books.mark()
     for asset, amount, (reference, source), (_, target) in (
@@ -161,7 +167,10 @@ def _exchange(
 
 
 def _add_founder(books: Books, row: SaleRow) -> None:
-    """Bind a founder's buyer by the tag-along. Otherwise a nominee could buy cheaply, and sell on alone."""
+    """Add the buyer of a founder's shares to the founders, so that the tag-along binds it.
+
+    Otherwise a nominee could buy cheaply, and then sell on alone.
+    """
     restriction, holder = restriction_of(books, row.asset), holder_of(books, row.buyer)
     if restriction is not None and holder not in (row.company, *restriction.terms.founders):
         terms = replace(restriction.terms, founders=tuple(sorted((*restriction.terms.founders, holder))))

@@ -15,7 +15,7 @@ _ANSWERS: Final = {
     "tag_along": {"tag": "tag"},
     "consent_to_drag": {"consent": "consent"},
 }
-"""For each task, its choices and their commands under ``company sale``."""
+"""For each kind of task, the possible answers and the subcommand of ``company sale`` that gives each."""
 
 
 def _answer(viewer: Viewer, task: TaskLine, who: str) -> tuple[object, dict[str, str]]:

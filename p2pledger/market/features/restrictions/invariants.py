@@ -27,7 +27,9 @@ from p2pledger.primitives.market.trading import Side
 
 
 def check_restrictions(state: Readable) -> Iterator[str]:
-    """Check the flags and look-ups, that each open sale goes on, and that its participants are funded."""
+    """Check the asset flags and index rows, that each open sale has a scheduled task, and that its participants are
+    funded.
+    """
     books = Books(state)
     flagged = [asset for asset, row in books.rows(Asset) if row.flags & AssetFlag.RESTRICTED]
     for kind in (RestrictionRow, RestrictedShare):

@@ -47,7 +47,9 @@ CAUSES: Final = MovementCauses(explain, (SaleRow, RestrictionRow))
 
 
 def cash_flows(read: Reading, accounts: set[bytes]) -> Iterator[CashFlow]:
-    """Yield the most that each accepted sale brings its seller. Buyers have reserved their money already."""
+    """Yield the largest payment that each accepted sale can bring its seller. Buyers have already reserved their
+    money.
+    """
     for account in sorted(accounts):
         for _, entry in read.books.rows(SaleBy, SaleBy.prefix(account)):
             row = require_sale(read.books, entry.sale)

@@ -67,10 +67,11 @@ class Outcome(IntEnum):
 class SaleRow(PartRow):
     """A sale or a drag-along, under its identifier.
 
-    ``holder`` made it. ``due_ms`` is the first moment after its phase, or the time of its end. The rights and the
-    seller's holding are copied at acceptance. ``note`` explains an outcome, ``action`` carries out a drag-along, and
-    ``done`` counts the shares sold. ``extended`` is the last phase that got another day after an outage. The last
-    fields are the state of the allotment (``closing.py``); in a drag-along ``sellers_weight`` counts the consents.
+    ``holder`` is the party that proposed it. ``due_ms`` is the first moment after its phase, or the time of its end.
+    The rights and the seller's holding are copied at acceptance. ``note`` explains an outcome, ``action`` carries out a
+    drag-along, and ``done`` counts the shares sold. ``extended`` is the last phase that got another day after an
+    outage. The last fields are the state of the allotment (``closing.py``); in a drag-along ``sellers_weight`` counts
+    the consents.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -120,7 +121,7 @@ class Participant(PartRow):
     """One holder's part in a sale, under the reference of its spot.
 
     ``quantity`` is the most that it buys or sells: at first its demand, then the rest of its allotment. ``weight`` is
-    the holding by which it shares.
+    its shareholding, which sets its proportion in the allotment.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -155,8 +156,9 @@ class OpenSale(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SaleBy(PartRow):
-    """A holder's single open sale or drag-along of a share. The limit keeps a founder from flooding investors with
-    slices.
+    """A holder's only open sale or drag-along of a share, keyed by holder and share.
+
+    Allowing only one keeps a founder from flooding the investors with many small sales.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -191,7 +193,7 @@ def status_of(row: SaleRow) -> str:
 
 
 def look_ups(identifier: bytes, row: SaleRow) -> Iterator[tuple[bytes, PartRow]]:
-    """Yield the rows by which an open sale is found."""
+    """Yield (key, row) for the index rows of an open sale."""
     if row.phase is not Phase.ENDED:
         yield OpenSale.key(row.asset, bytes((row.phase,)), identifier), OpenSale()
         yield SaleBy.key(row.holder, row.asset), SaleBy(identifier)
@@ -199,7 +201,7 @@ def look_ups(identifier: bytes, row: SaleRow) -> Iterator[tuple[bytes, PartRow]]
 
 
 def put_sale(books: Books, identifier: bytes, row: SaleRow) -> None:
-    """Write a sale with its look-ups and its scheduled task."""
+    """Write a sale with its index rows and its scheduled task."""
     if (before := sale_of(books, identifier)) is not None:
         unschedule(books, before.due_ms, DueKind.SALE, identifier)
         for key, each in look_ups(identifier, before):
@@ -233,7 +235,9 @@ def participants(
 
 
 def rank_of(quantity: int, weight: int) -> bytes:
-    """Return an investor's position: its demand for each share held, between ``FIRST`` and ``LAST``."""
+    """Return an investor's sort key in the allotment: its demand per share held. It lies between ``FIRST`` and
+    ``LAST``.
+    """
     return (1 + (quantity << 55) // weight).to_bytes(_RANK_BYTES, "big")
 
 
@@ -249,7 +253,10 @@ def spot_of(reference: bytes) -> Spot:
 
 
 def join(books: Books, place: BlockContext, row: SaleRow, participant: Participant, operation: int) -> SaleRow:
-    """Add a participant and reserve its shares or money. Return the sale with its weight, for the caller to write."""
+    """Add a participant, and reserve its shares or money.
+
+    Return the sale with the participant's weight added, for the caller to write.
+    """
     account, side = participant.account, participant.side
     reference = participant_id(participant.sale, row, holder_of(books, account), side)
     if participant_of(books, reference) is not None:

@@ -136,7 +136,11 @@ def _require_sound(books: Books, terms: RestrictTransfers, company: bytes) -> No
 
 
 def _require_unattached(books: Books, asset: bytes) -> None:
-    """Refuse restrictions that would strand a secured party, or that some units could escape."""
+    """Refuse to restrict a share that has encumbered units or units in another register, or that is being redeemed.
+
+    Restrictions would strand a secured party, or some units could escape them. Also refuse if the network has too many
+    restricted shares.
+    """
     if encumbered := next(books.rows(Encumbrance, asset), None):
         raise Refused(Reason.BAD_RESTRICTION, f"some shares are {encumbered[1].bucket.name.lower().replace('_', ' ')}")
     _require(outstanding(books, asset) == circulating(books, asset), "some shares are in another register")

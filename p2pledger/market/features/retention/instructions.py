@@ -171,7 +171,10 @@ def _unmarked_ms(books: Books, key: bytes, row: Pieces) -> int | None:
 
 
 def _mark_pieces(books: Books, place: BlockContext, key: bytes, row: Pieces) -> int:
-    """Link an instruction's next parts and allocations to it. This pass reaches them before they can retire."""
+    """Link an instruction's next parts and allocations to it, and return their number.
+
+    The sweep runs this before they can retire.
+    """
     original, numbers = key[1:33], range(1, row.parts + row.allocations + 1)
     batch = numbers[bisect_left(numbers, True, key=lambda number: _is_unmarked(books, original, number)) :][:_BATCH]
     for number in batch:

@@ -79,5 +79,7 @@ def leaf_of(table: int, key: bytes, value: bytes) -> bytes:
 
 
 def sighting_key(table: int, key: bytes, value: bytes) -> bytes:
-    """Return the key of a row's ``Sighting``. It covers the value, so a row that changes counts as newly seen."""
+    """Return the key of a row's ``Sighting``. The key hashes the row's value too, so a changed row counts as newly
+    seen.
+    """
     return Sighting.key(sha256(leaf_of(table, key, value)).digest())

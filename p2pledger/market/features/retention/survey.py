@@ -40,7 +40,9 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 INTERVAL_DAYS: Final = 28
 LOOKBACK_DAYS: Final = 62
-"""The days of old records kept for new business: a rate may be fixed 31 business days before its reset."""
+"""The number of past days whose records are kept for new business. A rate may be fixed 31 business days before its
+reset.
+"""
 _MAX_SUBJECTS: Final = 256
 _PIECE: Final = 256
 
@@ -58,12 +60,18 @@ _READERS: Final[tuple[tuple[type[Row], _Needs, int], ...]] = (
     (ContractRow, needs_of_contract, 32),
     (BondRow, actions.needs_of_bond, 32),
 )
-"""The kinds of rows that read old records, each with its cost. The order is part of the rules."""
+"""The kinds of rows that may read old records, each with the function that yields its needs, and its cost.
+
+Their order is part of the consensus rules.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Survey(PartRow):
-    """The latest survey: the duplicate horizon at its start, and its position among the readers.
+    """The progress of the latest survey of open business.
+
+    ``horizon_day`` is the duplicate horizon at its start. ``reader`` is its position in ``_READERS``, and ``after`` the
+    last key read.
 
     Until it is complete, ``day`` and ``earlier`` are its findings so far.
     """

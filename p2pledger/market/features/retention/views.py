@@ -23,7 +23,7 @@ def retirement(read: Reading, fields: Fields) -> Retirement:
 
 
 def explained(refusal: NoView, books: Books, arguments: tuple[Value, ...]) -> NoView:
-    """Return a view's refusal, extended to say so if the missing record has retired or may have."""
+    """Return a view's refusal for an unknown record, with a remark added if that record has retired or may have."""
     if refusal.code not in UNKNOWN_RECORDS or books.row(RetiredRoot, RetiredRoot.key()) is None:
         return refusal
     for identifier in arguments:

@@ -47,7 +47,7 @@ def _retire(books: Books, place: BlockContext, key: bytes, entry: NoteEntry) -> 
 
 
 def _dismissed_ms(books: Books, key: bytes, mintette: MintetteRow) -> int | None:
-    """Return when a mintette's row is finished: None until its scheme has ended."""
+    """Return when a mintette's row is finished: 0 (at once) if its scheme has ended, else None."""
     row = books.row(Scheme, Scheme.key(key[1:33]))
     return 0 if row is not None and not row.mintettes else None
 

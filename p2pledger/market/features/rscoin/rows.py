@@ -14,7 +14,7 @@ FLOW_MODULUS: Final = 2**64
 
 @dataclass(frozen=True, slots=True)
 class Scheme(PartRow):
-    """Keyed by scheme: the current period.
+    """The current period of an RSCoin scheme, keyed by scheme.
 
     ``total`` is the sum of the notes under ``roots``, which reflect the first ``included`` of all ``entries``. ``flow``
     is the sum of all issues less all redemptions, modulo 2^64, and ``included_flow`` that of the included ones. Their
@@ -42,13 +42,15 @@ class Scheme(PartRow):
     ends_ms: int = 0
 
     def notes_at(self, flow: int) -> int:
-        """Return the sum of all notes after the entry that has this flow."""
+        """Return the sum of all notes at the point where the scheme's issues less redemptions equalled ``flow``."""
         return (self.total + flow - self.included_flow) % FLOW_MODULUS
 
 
 @dataclass(frozen=True, slots=True)
 class NoteEntry(PartRow):
-    """Keyed by scheme and number: an issue or a redemption, with the scheme's flow after it."""
+    """An issue or a redemption, keyed by scheme and number. It records the scheme's issues less redemptions after
+    it.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 101
@@ -62,7 +64,9 @@ class NoteEntry(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RedeemedNote(PartRow):
-    """Keyed by scheme and note: the entry that redeemed it. It retires with that entry, when no root has the note."""
+    """The entry that redeemed a note, keyed by scheme and note. It retires with that entry, once no root contains the
+    note.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 102

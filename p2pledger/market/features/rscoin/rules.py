@@ -70,7 +70,7 @@ def _enter(books: Books, scheme: bytes, row: Scheme, note: Note, *, is_issue: bo
 
 
 def redemption_of(scheme: bytes, row: Scheme, account: bytes, amount: int) -> Movement:
-    """Return the payment of a redeemed note."""
+    """Return the movement that pays a redeemed note from the reserve."""
     cause = Cause.RETURN if account == row.central_bank else Cause.OWNER
     route = row.central_bank, reserve_spot(scheme), account, FREE_SPOT
     return Movement(row.asset, *route, amount, cause, RedeemRscoin.code)

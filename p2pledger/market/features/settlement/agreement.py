@@ -133,7 +133,10 @@ def _require_present_units(books: Books, asset: bytes, trade_day: int) -> None:
 
 
 def read_converting_assets(books: Books, identifier: bytes) -> None:
-    """Read an instruction's assets during a conversion, so that no rule counts it half way through."""
+    """Read an instruction's assets while a reorganisation is converting any register.
+
+    Reading an asset that is being converted refuses the operation, so no rule sees a half-converted instruction.
+    """
     if converting_assets(books):
         for leg in legs_of(books, identifier):
             require_asset(books, leg.asset)
@@ -274,7 +277,10 @@ def _continue_search(books: Books, place: BlockContext, parties: bytes) -> int:
 def _join_waiting(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, find: Callable[[], bytes | None]
 ) -> bool:
-    """Match an instruction that has waited with the result of ``find``, unless a rule forbids it now."""
+    """Match a waiting instruction with the counterpart that ``find`` returns, unless a rule forbids it now.
+
+    Return whether they were matched.
+    """
     mark = books.mark()
     try:
         require_unexpelled(books, [row.by, row.counterparty])

@@ -55,8 +55,10 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 
 
 class _Terms:
-    """The business causes of an instruction's legs. ``receivers`` is by deliverer and asset, and lists the receivers of
-    fees only if there are no others.
+    """The business causes of an instruction's legs.
+
+    ``receivers`` maps (deliverer, asset) to the receiver, or to b"" if there are several. Receivers of fees count only
+    if there are no others.
     """
 
     __slots__ = ("_pending", "receivers", "references")
@@ -110,7 +112,7 @@ def _own_reference(block: ExecutedBlock, identifier: bytes, account: bytes) -> s
 
 
 def given_reference(books: Books, reference: str) -> str:
-    """Return a reference, unless the ledger made it from the identifier of an original that had none."""
+    """Return an instruction's reference, or "" if the ledger generated it because the original instruction had none."""
     if made := _MADE_REFERENCE.fullmatch(reference):
         originals = books.rows(InstructionRow, bytes.fromhex(made[1]))
         return "" if any(not row.reference for _, row in originals) else reference

@@ -19,7 +19,9 @@ from p2pledger.primitives.frozen_records import replace
 
 @dataclass(frozen=True, slots=True)
 class FormerLeg(PartRow):
-    """Keyed by an instruction and a number: a leg for the record dates that end after ``from_ms``, up to ``until_ms``.
+    """A leg as it was before a transformation, keyed by instruction and number.
+
+    It counts for the record dates that end after ``from_ms``, up to ``until_ms``.
 
     ``redemption`` is the action whose money has replaced it, if that was underfunded.
     """
@@ -68,7 +70,10 @@ def cut_former_legs(
     whole: int,
     heirs: Mapping[bytes, bytes],
 ) -> None:
-    """Pass the share of ``quantity`` in ``whole`` to a piece, in which ``heirs`` take the place of some accounts."""
+    """Move the fraction ``quantity / whole`` of an instruction's former legs to its part or allocation ``piece``.
+
+    ``heirs`` maps accounts to those that replace them in the piece.
+    """
     passed, kept = [], []
     for each in former_legs(books, identifier, row):
         leg, amount = each.leg, each.leg.amount * quantity // whole

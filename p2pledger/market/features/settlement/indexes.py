@@ -31,7 +31,9 @@ from p2pledger.primitives.market.netting import NettingMode
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
 """The outcomes that a venue's report counts: the settlement statuses in order, then cancelled or rejected."""
 _QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
-"""An open instruction has one scheduled task of these kinds, unless it is in a netting cycle that is closing."""
+"""The kinds of an instruction's scheduled task. An open instruction has one, unless it is in a closing netting
+cycle.
+"""
 
 
 def _accounts_if_open(books: Books, key: bytes, row: InstructionRow) -> Iterator[bytes]:

@@ -59,18 +59,19 @@ __all__ = ["MarketClaim", "amount_due", "claims_end_ms", "claims_of", "note_clai
 _WHILE_PAYING_MS: Final = 60_000
 """How long a claim waits for a corporate action that is being paid, over many blocks."""
 _MAX_ROUNDS: Final = 16
-"""Blocks for which a claim on an underfunded action waits for the earlier links of a chain of trades."""
+"""The most blocks for which a claim on an underfunded action waits for the earlier trades of its chain."""
 _BATCH: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
 class LateLeg(PartRow):
-    """Keyed by a settled instruction and a leg's number (4 bytes): a leg whose claims on closed actions are being
-    noted.
+    """A settled leg whose market claims on closed corporate actions are still being noted.
 
-    Their number has no limit, so a task reads them in batches. ``after`` is its position among the ``ActionOf`` rows.
-    ``noted`` lists the actions that were open at settlement, and may have closed since. ``from_ms`` and ``until_ms``
-    are those of a ``FormerLeg``.
+    The key is the instruction and the leg's number (4 bytes).
+
+    The number of those actions has no limit, so a task reads them in batches. ``after`` is its position among the
+    ``ActionOf`` rows. ``noted`` lists the actions that were open at settlement, and may have closed since. ``from_ms``
+    and ``until_ms`` are those of a ``FormerLeg``.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS

@@ -46,7 +46,10 @@ MARKER: Final = b"\xff" * 4
 MAX_SIMILAR: Final = 8
 """The limit on rows with one reference, or equal terms, that are compared to name a mismatch."""
 FREE_SEARCH_STEPS: Final = 64
-"""The search steps without a surcharge. A step enters a tolerance class, compares a row, or halves a range of cash."""
+"""The number of search steps that bear no surcharge.
+
+A step enters a tolerance class, compares a row, or halves a range of cash amounts.
+"""
 USUAL_TOLERANCE_BITS: Final = 59
 """The largest tolerance for the core, in bits. Above it, the differences of 16 legs may exceed 64 bits."""
 _PAGE_INTERVAL_MS: Final = 1_000
@@ -55,12 +58,15 @@ _ANY_REFERENCE: Final = b"\xff" * 4
 
 _Row = tuple[bytes, Statement]
 _Match = tuple[int, bytes, Statement]
-"""The sum of the cash differences, the instruction and its statement."""
+"""A matching candidate: the sum of its cash differences, its identifier, and its terms."""
 
 
 @dataclass(frozen=True, slots=True)
 class Search(PartRow):
-    """An unfinished search, by the digest of its parties and its instruction: one of ``_groups``, and a cursor."""
+    """An unfinished search for a counterpart, keyed by the digest of its parties and by its instruction.
+
+    ``group`` is the position in ``_groups`` of the key prefix being searched, and ``after`` the last key read.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 46
@@ -71,7 +77,7 @@ class Search(PartRow):
 
 
 class _TooCostlyError(Exception):
-    """A search has spent the effort of its transaction."""
+    """Raised when a search for a counterpart has used up the work budget of its transaction."""
 
 
 @dataclass(slots=True)
@@ -167,7 +173,9 @@ def schedule_search(books: Books, place: BlockContext, parties: bytes) -> None:
 
 
 def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | None, Search | None]:
-    """Return the first match among a search's next candidates, and the search after them; None at its end."""
+    """Compare a search's next candidates. Return the first match or None, and the advanced search, or None at its
+    end.
+    """
     rows = books.rows(Statement, _groups(mine)[search.group], search.after or None)
     for compared, (key, other) in enumerate(rows, 1):
         is_match = all(mine.agrees(other, field.name) for field in MATCHING_FIELDS)

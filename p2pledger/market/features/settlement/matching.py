@@ -82,7 +82,7 @@ _mandatory_of: Final = attrgetter(*(field.name for field in MATCHING_FIELDS if f
 
 @dataclass(frozen=True, slots=True)
 class Statement(TableRow):
-    """MATCHING: the terms of one side's instruction that matching compares.
+    """The terms of one side's instruction that matching compares, in the table MATCHING.
 
     ``securities`` and ``cash`` are digests over (deliverer, receiver, asset) of the legs in securities and in money,
     sorted; ``quantities`` and ``amounts`` are in the same order.

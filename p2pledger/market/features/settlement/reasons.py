@@ -49,7 +49,7 @@ from p2pledger.primitives.text.dates import day_text
 __all__ = ["COUNTERPARTY_CODES", "MEANINGS", "Standing", "moved_text"]
 
 COUNTERPARTY_CODES: Final[Mapping[str, str]] = MappingProxyType({"LACK": "CLAC", "MONY": "CMON", "PREA": "PRCY"})
-"""The blocking side's code -> its counterparty's code."""
+"""Maps the reason code that the blocking side sees to the code that its counterparty sees."""
 
 _DIFFERENCES: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -63,7 +63,7 @@ _DIFFERENCES: Final[Mapping[str, str]] = MappingProxyType(
         "reference": "the references differ",
     }
 )
-"""Matching field -> the explanation of a mismatch."""
+"""Maps each matching field to the explanation of a mismatch in it."""
 
 MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -94,7 +94,9 @@ MEANINGS: Final[Mapping[str, str]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class _Reason:
-    """A reason code with its sentence. ``code`` is as the blocking accounts, ``because_of``, see it."""
+    """A reason code with its explanation. ``code`` is the one seen by the accounts that block settlement
+    (``because_of``).
+    """
 
     code: str = ""
     sentence: str = ""

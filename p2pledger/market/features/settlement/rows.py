@@ -76,7 +76,7 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 RULES_VERSION: Final = 1
-"""Version of the rules of settlement: an instruction keeps the one under which it was locked."""
+"""The version of the settlement rules. An instruction keeps the version under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
 
@@ -158,7 +158,7 @@ NEVER: Final = Moment()
 
 @dataclass(frozen=True, slots=True)
 class LegRow(TableRow):
-    """LEGS: one movement of an instruction."""
+    """One leg of an instruction: an amount of an asset that one account delivers to another."""
 
     table: ClassVar[Table] = Table.LEGS
 
@@ -175,7 +175,7 @@ def leg_key(instruction: bytes, index: int) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class AffirmationRow(TableRow):
-    """AFFIRMATIONS: a participant's affirmation, hold and cancellation request.
+    """A participant's affirmation, hold and cancellation request for an instruction.
 
     Under a venue's account instead of an instruction, the row authorises that venue to instruct for the account.
     """
@@ -194,7 +194,7 @@ def affirmation_key(instruction: bytes, account: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class InstructionRow(TableRow):
-    """INSTRUCTIONS: an instruction's terms as entered, and its status.
+    """A settlement instruction's terms as entered, and its status.
 
     ``participants``, ``affirmed``, ``holds`` and ``cancels`` count rows of AFFIRMATIONS. ``pair`` is the instruction
     that it was matched with (b"": none). ``settle_from_ms`` is the opening of ``effective_day``, the day on which it
@@ -239,7 +239,10 @@ class InstructionRow(TableRow):
     calendar_version: int = 0
     moved: Annotated[str, since(4)] = ""
     transformed_ms: Annotated[int, since(5)] = 0
-    """The end of the record date of its last transformation. The core leaves such rows to the rules."""
+    """The end of the record date of the last corporate action that transformed the instruction.
+
+    The core leaves transformed instructions to the Python rules.
+    """
 
     @property
     def is_open(self) -> bool:
@@ -253,7 +256,9 @@ class InstructionRow(TableRow):
 
     @property
     def is_agreed(self) -> bool:
-        """Whether a principal is matched and fully affirmed. A venue's instruction is matched on entry."""
+        """Whether the instruction is matched, and affirmed by all participants. A venue's instruction is matched on
+        entry.
+        """
         return self.matched is Matched.MATCHED and self.affirmed == self.participants
 
     @property

@@ -315,7 +315,7 @@ def settle_instruction(
 def mark_settled(
     books: Books, place: BlockContext, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
-    """Makes an instruction final after its units have moved: notes market claims, leaves the queue, writes the row.
+    """Make an instruction final after its units have moved: note its market claims, remove its task, and write its row.
 
     Every way of settling ends here. It never refuses.
     """
@@ -434,9 +434,9 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
-    """Settle as of its own day a trade that a delay would carry past a reorganisation, if that succeeds.
+    """Try to settle a delayed trade as of its original day, if the delay would carry it past a reorganisation.
 
-    On the next business day its rights would have lapsed, and its buyer could no longer elect.
+    Return whether it settled. On the next business day its rights would have lapsed, and its buyer could not elect.
     """
     cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < place.as_of_ms:
@@ -447,7 +447,9 @@ def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes
 
 
 def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
-    """Yield when an asset's register has closed, and when its announced reorganisations close it."""
+    """Yield the time at which an asset's register closed, if it is closed, and the record times of its announced
+    reorganisations.
+    """
     if (closure := books.row(Closure, Closure.key(asset))) is not None:
         yield closure.record_ms
     actions = (require_action(books, key[17:49]) for key, _ in books.rows(Involved, Involved.prefix(asset)))

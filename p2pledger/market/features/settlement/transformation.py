@@ -39,11 +39,11 @@ MAX_ALL_LEGS: Final = 8 * MOST_LEGS
 """The limit on the present and former legs of one instruction together."""
 
 Outturns = Mapping[int, Mapping[bytes, int]]
-"""By the number of a leg: the amount of each asset that replaces it."""
+"""The amount of each asset that replaces a leg, keyed by the leg's number."""
 
 
 def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
-    """Return why an instruction cannot be transformed, or nothing.
+    """Return why an instruction cannot be transformed, or "" if it can.
 
     A *firm* trade outlives the loss of a delivery: its buyer bears that loss, because it is locked or has failed to
     pay a central counterparty.

@@ -29,7 +29,7 @@ from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.reasons import Reason
 
 USUAL_SETTLED_LEGS: Final = 4
-"""The legs that the charge of a simple *settle* covers: both sides of a trade, and their fees."""
+"""The number of legs that the charge of a simple *settle* covers: both sides of a trade, and their fees."""
 
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:
@@ -52,7 +52,9 @@ def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) 
 
 
 def charge_legs(effort: Effort, row: InstructionRow) -> None:
-    """Count the legs that a simple transaction settles, where neither its charge nor ``DueBudget`` does."""
+    """Charge a simple transaction for the legs that it settles, if neither its own charge nor ``DueBudget`` covers
+    them.
+    """
     if effort.is_simple and USUAL_SETTLED_LEGS < row.leg_count <= LEGS_INCLUDED:
         if not effort.has_room(row.leg_count * LEG_WORK):
             raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")

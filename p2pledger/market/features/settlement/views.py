@@ -67,7 +67,9 @@ __all__ = [
 ]
 
 _MAX_SEARCHED: Final = 10_000
-"""The instructions that are searched for one page in a closed network, unless the reader names its own party."""
+"""The limit on instructions that are scanned for one page in a closed network, unless the reader names its own
+party.
+"""
 
 
 def _line(identifier: bytes, row: InstructionRow, code: str) -> InstructionLine:
@@ -135,7 +137,9 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
 
 
 def _digest_to_affirm(read: Reading, principal: bytes) -> bytes:
-    """Return the digest for a reader from whom fees are hidden: zeros, unless it can affirm the instruction."""
+    """Return the digest of legs to show a reader from whom fees are hidden. It is all zeros unless the reader can
+    affirm.
+    """
     row = require_instruction(read.books, principal)
     if row.is_open and row.processing is Processing.ACCEPTED:
         for account, said in participants_of(read.books, principal):
@@ -219,7 +223,10 @@ def _listed(read: Reading, party: bytes, by: bytes, reference: str, after: bytes
 def _candidates(
     read: Reading, accounts: set[bytes], reference: str, after: bytes
 ) -> tuple[Pager, Iterable[tuple[bytes, InstructionRow]]]:
-    """Return instructions by identifier that include all with this reference and a participant among the accounts."""
+    """Return a pager and candidate instructions, in identifier order, for the caller to filter.
+
+    They include every instruction that has this reference and a participant among the accounts.
+    """
     pager, books = Pager(read), read.books
     if reference and read.has_indexes:
         return pager, pager.rows(read.indexed(REFERENCES, {reference_subject(reference)}, after))

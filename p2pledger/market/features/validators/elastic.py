@@ -47,7 +47,7 @@ __all__ = [
 ]
 
 _FULL_PERCENT: Final = 80
-"""The percentage that applies twice: a block this full counts as full, and this share of blocks must be full."""
+"""The threshold for raising capacity, in percent: at least this share of blocks must each be at least this full."""
 _DECISIONS_KEPT: Final = 12
 
 
@@ -63,7 +63,7 @@ class Finding(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class DecisionRow(PartRow):
-    """Keyed by height: how one of the last periods ended."""
+    """The outcome of one of the latest periods of elastic capacity, keyed by height."""
 
     table: ClassVar[Table] = Table.CAPACITY
     kind: ClassVar[int] = 3

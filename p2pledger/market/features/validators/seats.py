@@ -59,7 +59,7 @@ class SetValidatorsRule:
         self.apply(books, operation, place)
 
     def apply(self, books: Books, operation: tx.SetValidators, place: BlockContext) -> None:
-        """Make the change that a quorum has approved."""
+        """Write the validator set that a quorum has approved, and open accounts for its keys."""
         books.put_seats(operation.epoch, ValidatorsRow(operation.seats))
         for seat in operation.seats:
             account = account_of_key(seat.key)

@@ -38,7 +38,10 @@ __all__ = ["CommitmentRow", "Position", "end_for_order", "open_position", "retur
 
 @dataclass(frozen=True, slots=True)
 class CommitmentRow(PartRow):
-    """CREDIT: a position's counters, by account, asset and venue. ``peak`` and ``freed`` are as in ``LimitRow``."""
+    """The counters of a committed position in the table CREDIT, keyed by account, asset and venue.
+
+    ``peak`` is the maximum of ``used`` so far, and ``freed`` the total that ended trades have released.
+    """
 
     table: ClassVar[Table] = Table.CREDIT
     kind: ClassVar[int] = 4

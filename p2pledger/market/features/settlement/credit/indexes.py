@@ -13,7 +13,7 @@ from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.market.credit import LimitKind
 
 _WIDTH: Final = 54
-"""The bytes of a key that an index entry keeps: an account, an asset, and the start of the grantor."""
+"""The number of key bytes that an index entry keeps. They cover an account, an asset and the start of the grantor."""
 
 
 def grantor_of(key: bytes, row: LimitRow | CommitmentRow) -> bytes:
@@ -33,7 +33,7 @@ GRANTED: Final[tuple[Index[Any], ...]] = (
     *(Index(25 + kind, LimitRow, _grantor_if_other, _WIDTH, prefix=bytes((kind,))) for kind in sorted(LimitKind)),
     Index(29, CommitmentRow, _grantor_if_other, _WIDTH),
 )
-"""One index for each kind of row, in key order."""
+"""The indexes by grantor, in key order: one for each kind of limit, and one for committed positions."""
 CREDIT_BY_ASSET: Final[tuple[Index[Any], ...]] = (
     *(by_asset(35 + kind, LimitRow, _security, 48, prefix=bytes((kind,))) for kind in sorted(LimitKind)),
     by_asset(39, CommitmentRow, _security, 48),

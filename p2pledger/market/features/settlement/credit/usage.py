@@ -53,12 +53,14 @@ __all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_cr
 
 _Counted = TypeVar("_Counted", LimitRow, CommitmentRow)
 _KINDS: Final = (LimitKind.CREDIT, LimitKind.VENUE, LimitKind.COUNTERPARTY, LimitKind.TRUST)
-"""The kinds that ``UseRow.limits`` counts. A later kind needs a field of its own, or stored rows would change."""
+"""The kinds of limit whose usage ``UseRow.limits`` stores. A new kind needs its own field, or stored rows would
+change.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class UseRow(PartRow):
-    """CREDIT, by leg: the leg's usage of its deliverer's committed position, and of each kind of limit.
+    """One leg's usage of its deliverer's committed position and of each kind of limit, in the table CREDIT.
 
     A row of zeros is not kept.
     """
@@ -69,8 +71,9 @@ class UseRow(PartRow):
     committed: int = 0
     limits: tuple[int, ...] = (0,) * len(_KINDS)
     counted_for: Annotated[tuple[bytes, ...], since(4)] = ()
-    """If the leg has inherited this usage: the deliverer, receiver and venue of the original leg. The core leaves such
-    rows to Python.
+    """The deliverer, receiver and venue of the original leg, if this leg has inherited its usage.
+
+    The core leaves such rows to Python.
     """
     drawn: Annotated[int, since(5)] = 0
     """Committed units that a closing cycle has taken. If it removes the trade, they are committed again."""
@@ -124,9 +127,10 @@ def _freed(row: _Counted, amount: int) -> _Counted:
 
 
 def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """Charge a venue's new trade to the positions committed to it. Refuses ``over_limit`` beyond a capped one.
+    """Charge a venue's new trade to the positions committed to it. Refuse with ``over_limit`` if a capped position is
+    too small.
 
-    A deliverer whose legs are all covered has agreed by setting the units aside. Returns the row with these
+    A deliverer whose legs are all covered has agreed by setting the units aside. Return the row with these
     affirmations.
     """
     if books.is_empty(Table.CREDIT):
@@ -173,7 +177,10 @@ def _use_limit(
     committed: int,
     outturn: UseRow | None = None,
 ) -> int:
-    """Count a leg against one limit, and return the amount. An ``outturn`` is owed already, and may exceed it."""
+    """Count a leg against one limit, and return the amount counted.
+
+    A leg that a reorganisation has created (``outturn``) is already owed, so it may exceed the limit.
+    """
     key = _key_for(kind, row, leg, outturn or _NO_USE)
     limit = books.row(LimitRow, key)
     if limit is None or not limit.is_active or (kind is LimitKind.VENUE and row.origin is not Origin.VENUE):
@@ -294,7 +301,10 @@ def draw_commitments(books: Books, place: BlockContext, identifier: bytes, row: 
 
 
 def draw_for_cycle(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> dict[bytes, int]:
-    """As ``draw_commitments``, but reversible. Returns the units by asset and deliverer (48 bytes)."""
+    """Free a trade's committed units for a netting cycle, and record them so that ``recommit`` can undo it.
+
+    Return the units by asset and deliverer (48 bytes).
+    """
     for index, leg, use in _uses(books, identifier):
         if use.committed:
             position, commitment = _position_for(books, row, leg, use)
@@ -315,7 +325,9 @@ def drawn_for_cycle(books: Books, identifier: bytes) -> dict[bytes, int]:
 
 
 def recommit(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> None:
-    """Reverses ``draw_for_cycle`` once the units are free again, unless a regulatory order has reached them."""
+    """Commit again the units that ``draw_for_cycle`` took, once they are free, unless a regulatory order has reached
+    them.
+    """
     for index, leg, use in _uses(books, identifier):
         if use.drawn:
             position, commitment = _position_for(books, row, leg, use)
@@ -335,7 +347,7 @@ def recommit(books: Books, place: BlockContext, identifier: bytes, row: Instruct
 
 
 def free_credit(books: Books, identifier: bytes, row: InstructionRow) -> None:
-    """Frees all that a trade still uses. It never refuses."""
+    """Release all limits and committed units that a trade still uses. It never refuses."""
     for index, leg, use in _uses(books, identifier):
         if use.committed:
             position, commitment = _position_for(books, row, leg, use)

@@ -47,7 +47,9 @@ def limits(read: Reading, fields: Fields) -> Limits:
 def _candidates(
     read: Reading, accounts: set[bytes] | None, after: bytes
 ) -> Iterator[tuple[bytes, LimitRow | CommitmentRow]]:
-    """Yield limits and positions in key order, including all that these accounts have or have granted."""
+    """Yield limits and positions in key order. The result includes all that these accounts have or have granted, and
+    may include others.
+    """
     for index in GRANTED:
         prefix = index.row_prefix
         if prefix < after[:1]:

@@ -29,7 +29,7 @@ from p2pledger.primitives.schema.forms import Formed
 
 _MINUTE_MS: Final = 60_000
 MAX_DELAY_MS: Final = 15 * _MINUTE_MS
-"""A longer pause between blocks, while a task is due, is an outage."""
+"""The longest pause between blocks, while a task is due, that does not count as an outage."""
 WATCHED_MS: Final = 60 * _MINUTE_MS
 _MAX_OUTAGES: Final = 32
 _MAX_CALENDARS: Final = 256
@@ -43,7 +43,7 @@ class Outage(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Outages(PartRow):
-    """Keyed by a calendar: its latest outages, ascending and disjoint."""
+    """A calendar's latest outages, ascending and disjoint, keyed by calendar."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 9
@@ -53,10 +53,10 @@ class Outages(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Watch(PartRow):
-    """The schedule of one day's watch, by calendar and day (16 bytes each). ``is_last``: the next run is the one after
-    the cut-off.
+    """The schedule of the checks for an outage before one day's cut-off, keyed by calendar and day (16 bytes each).
 
-    ``was_queued``: the previous run waited in a backlog, so blocks were made between the cut-off and ``due_ms``.
+    ``is_last`` means that the next check is the one after the cut-off. ``was_queued`` means that the previous check
+    waited in a backlog, so blocks were made between the cut-off and ``due_ms``.
     """
 
     table: ClassVar[Table] = Table.FAILS
@@ -79,7 +79,9 @@ def is_lost(books: Books, calendar: CalendarRow, day: int) -> bool:
 
 
 def resumes_after(books: Books, time_ms: int) -> bool:
-    """Return whether a calendar's latest outage has carried its trades to a settlement time after this time."""
+    """Return whether the latest outage of any calendar has postponed its trades to a settlement time after
+    ``time_ms``.
+    """
     for key, row in islice(books.rows(Outages), _MAX_CALENDARS):
         calendar = require_calendar(books, key[1:17].rstrip(b"\0").decode())
         if calendar.settlement_ms(calendar.business_day_from(row.periods[-1].last_day + 1)) > time_ms:
@@ -110,13 +112,18 @@ def extended(books: Books, row: InstructionRow) -> InstructionRow:
 
 
 def with_another_day(calendar: CalendarRow, place: BlockContext, row: InstructionRow) -> InstructionRow:
-    """Return the row with at least the next business day to settle, because a backlog took its chance."""
+    """Return an instruction whose expiry is no earlier than the next business day's cut-off.
+
+    This is for an instruction that missed an attempt to settle because of a backlog.
+    """
     day = calendar.business_day_from(calendar.day_of(place.time_ms) + 1)
     return replace(row, expires_ms=max(row.expires_ms, min(calendar.cut_off_ms(day), U64_MAX - 1)))
 
 
 def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> BlockContext:
-    """Return the context of a settlement task that was due at ``due_ms``, with the cut-off that it missed, if any.
+    """Return the block context for a settlement task that was due at ``due_ms``.
+
+    If a backlog made the task miss a cut-off, the context has it evaluated as of that cut-off.
 
     Anybody can cause a backlog, so it must not decide who pays a penalty. Without penalties the cut-off stays strict.
     """
@@ -165,13 +172,13 @@ def _watch_id(calendar: CalendarRow, day: int) -> bytes:
 
 
 def start_watch(books: Books, place: BlockContext, calendar: CalendarRow, day: int) -> None:
-    """Start the watch over a day's last hour, unless it has been started."""
+    """Schedule the checks for an outage in the last hour before a day's cut-off, unless they are scheduled already."""
     if books.row(Watch, Watch.key(_watch_id(calendar, day))) is None:
         _schedule_watch(books, place, calendar, Watch(calendar.name, day, 0))
 
 
 def watch_due_ms(books: Books, calendar: CalendarRow, day: int) -> int | None:
-    """Return the time of the next run of a day's watch; None if it has ended."""
+    """Return the time of a day's next check for an outage; None if the checks have ended."""
     identifier = _watch_id(calendar, day)
     watch = books.row(Watch, Watch.key(identifier))
     return watch.due_ms if watch and is_scheduled(books, watch.due_ms, DueKind.WATCH_CUT_OFF, identifier) else None

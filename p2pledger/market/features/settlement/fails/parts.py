@@ -68,7 +68,9 @@ class PartialConsent(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Pieces(PartRow):
-    """Keyed by an instruction: the number of its parts and allocations, and the units that its parts settled."""
+    """The number of an instruction's parts and allocations, and the units that its parts settled; keyed by
+    instruction.
+    """
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 4
@@ -152,7 +154,9 @@ def require_consent(
 
 
 def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: bytes, piece: bytes, heir: bytes) -> None:
-    """Copy a side's consent to partial settlement to ``heir``, in a piece that replaces the trade."""
+    """Copy the consent to partial settlement that ``side`` gave for a trade to the account ``heir`` in the instruction
+    ``piece``.
+    """
     for source in filter(None, (row.pair, identifier)):
         if (said := books.row(PartialConsent, PartialConsent.key(side, source))) is not None:
             books.put(PartialConsent, PartialConsent.key(heir, piece), said)
@@ -197,7 +201,10 @@ def cut_off_part(books: Books, identifier: bytes, row: InstructionRow, trade: Tr
 
 
 def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int, legs: Sequence[LegRow]) -> bytes:
-    """Copy an instruction with other legs, without scheduling it. Both instructions of a matched pair are copied."""
+    """Create a part or an allocation as a copy of an instruction with other legs, and return its identifier.
+
+    The copy is not scheduled. Both instructions of a matched pair are copied.
+    """
     suffix = f"/{number}"
     for source in filter(None, (identifier, row.pair)):
         whole, piece = require_instruction(books, source), part_id(source, number)
@@ -212,7 +219,7 @@ def add_piece(books: Books, identifier: bytes, row: InstructionRow, number: int,
 
 
 def write_legs(books: Books, identifier: bytes, row: InstructionRow, legs: Sequence[LegRow]) -> None:
-    """Write one half of an instruction with these legs and their digest."""
+    """Write one instruction of a matched pair, or a single one, with these legs and their digest."""
     for index, leg in enumerate(legs):
         books.put(LegRow, leg_key(identifier, index), leg)
     terms = terms_digest(row.trade_day, row.settle_day, row.calendar)

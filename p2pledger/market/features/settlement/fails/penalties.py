@@ -202,7 +202,10 @@ def _is_held_up(
 def _confirmed(
     books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty
 ) -> Penalty | None:
-    """Return a late trade's penalty, charged once the day's watch has ended; None if the day was lost to an outage."""
+    """Return a late trade's penalty: charged if the day's checks for an outage have ended, else marked as late.
+
+    Return None if the day was lost to an outage.
+    """
     if is_lost(books, calendar, penalty.day):
         return None
     if (due_ms := watch_due_ms(books, calendar, penalty.day)) is not None:

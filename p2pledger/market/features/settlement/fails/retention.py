@@ -25,7 +25,10 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
 
 _MAX_LEGS: Final = 256
-"""The most legs that the survey reads. A larger instruction keeps the old records of every asset."""
+"""The most legs of an instruction that the retention survey reads.
+
+For a larger instruction, the old records of every asset are retained.
+"""
 _PRICED: Final = (PenaltyStatus.CHARGED, PenaltyStatus.LAPSED)
 
 
@@ -52,13 +55,15 @@ def _delete(books: Books, place: BlockContext, key: bytes, row: PartRow) -> int:
 
 
 def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty) -> Iterator[Need]:
-    """Keep the price of an unpriced penalty's day, from whichever publishers the market has by then."""
+    """Yield the need to retain the price of an unpriced penalty's day, from whichever publishers the market has by
+    then.
+    """
     if row.status not in _PRICED:
         yield Need(name_digest(asset_text(row.asset)), row.day)
 
 
 def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
-    """Keep the records since an unsettled instruction's dates.
+    """Yield the need to retain the records since an unsettled instruction's dates.
 
     A cancelled one counts too: its allocations or novated sides have its dates, and the survey may have passed them.
     """
@@ -73,7 +78,10 @@ def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: Ins
 
 
 def needs_of_late_leg(books: Books, place: BlockContext, key: bytes, row: LateLeg) -> Iterator[Need]:
-    """Keep the records since a late leg's dates. A leg of a trade across ledgers has no dates, so its period counts."""
+    """Yield the need to retain the records since a late leg's dates.
+
+    A leg of a trade across ledgers has no dates, so the start of its period (``from_ms``) is used.
+    """
     yield Need(row.asset, min(row.trade_day, row.settle_day) or max(0, row.from_ms // DAY_MS - 2))
 
 

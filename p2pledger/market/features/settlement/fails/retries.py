@@ -46,7 +46,7 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
 
 
 def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
-    """Return the context in which a waiting list is checked.
+    """Return the block context in which to check the instructions that wait for a holding's units.
 
     In a backlog, a list stays valid until the queue reaches the task that deletes it.
     """

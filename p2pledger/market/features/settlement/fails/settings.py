@@ -20,7 +20,7 @@ _MINUTE_MS: Final = 60_000
 
 @dataclass(frozen=True, slots=True)
 class FailRulesRow(PartRow):
-    """Keyed by a calendar: its rules, without their ``securities``."""
+    """A market's rules for settlement fails, without their ``securities``, keyed by calendar."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 1
@@ -45,7 +45,10 @@ def fail_rules_of(books: Books, calendar: str) -> SetFailRules | None:
 
 
 def daily_rate(books: Books, rules: SetFailRules, asset: bytes) -> int:
-    """Return a security's encoded penalty rate: of its named category, else the first to fit its CFI, else the last."""
+    """Return a security's encoded daily penalty rate.
+
+    It is the rate of the security's assigned category, else the first rate that fits its CFI code, else the last rate.
+    """
     named, cfi = books.row(CategoryRow, CategoryRow.key(calendar_key(rules.calendar), asset)), class_of(books, asset)
     fitting = [each for each in rules.rates if named is not None and each.category == named.category]
     fitting += [each for each in rules.rates if each.cfi and cfi.startswith(each.cfi)]

@@ -103,7 +103,10 @@ def buy_in_tasks(
 
 
 def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Return the missing prices that these accounts must publish. If none is a publisher, no penalty is read."""
+    """Return tasks for the missing reference prices that these accounts must publish.
+
+    If none of the accounts is a publisher, no penalty is read.
+    """
     if not any(accounts.intersection(row.terms.publishers) for _, row in read.books.rows(FailRulesRow)):
         return iter(())
     if not read.place.has(Gate.VIEW_INDEXES):

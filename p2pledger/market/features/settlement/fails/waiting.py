@@ -69,7 +69,9 @@ def holding_id(asset: bytes, account: bytes) -> bytes:
 
 
 def queue_heads(books: Books, holding: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, Waiting]]:
-    """Yield the instruction that needs least for each holding and cut-off, the earliest cut-off first."""
+    """Yield the waiting instruction that needs the fewest units, for each holding and cut-off, the earliest cut-off
+    first.
+    """
     while (head := next(books.rows(Waiting, Waiting.prefix(holding), after), None)) is not None:
         yield head
         after = head[0][:41] + b"\xff" * 40
@@ -99,7 +101,7 @@ def retry_released(books: Books, place: BlockContext, identifier: bytes, row: In
 
 
 def keep_waiting(books: Books, place: BlockContext, waiting: Waiting) -> None:
-    """List an outdated entry again if a calendar change has moved its day's cut-off to a later time."""
+    """Put an instruction back on its waiting list if a calendar change has moved that day's cut-off to a later time."""
     row = books.row(InstructionRow, waiting.instruction)
     until_ms = _waits_until_ms(books, place, row) if row is not None and row.is_open else None
     if row is not None and until_ms is not None and until_ms > waiting.until_ms:
