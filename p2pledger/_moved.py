@@ -528,7 +528,7 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
 
 
 def present_path(module: str) -> str:
-    """Return the path that a module has now."""
+    """Return the current import path of a module, given its path in any release."""
     package = module
     while package:
         if package in MODULES:
@@ -552,7 +552,7 @@ class _MovedModules:
         return spec
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """Return a placeholder. It forwards every name, since another thread may get it before it is replaced."""
+        """Return a placeholder module that forwards every name. Another thread may import it before it is replaced."""
         placeholder = ModuleType(spec.name)
         if spec.name in _DISSOLVED:
             vars(placeholder)["__getattr__"] = moved_names(spec.name)
@@ -579,20 +579,23 @@ class _MovedModules:
 
 
 def _spec_of(module: str) -> ModuleSpec | None:
-    """Find a module of this package without importing its parents. A finder holds the lock of all imports."""
+    """Find a module of this package without importing its parents.
+
+    Importing them could deadlock, because a finder holds the global import lock.
+    """
     folder = os.path.join(os.path.dirname(__file__), *module.split(".")[1:-1])
     return PathFinder.find_spec(module, [folder])
 
 
 def install() -> None:
-    """Makes the old paths of ``MODULES`` importable. Called once, by the package root."""
+    """Make the old paths in ``MODULES`` importable. The package root calls this once."""
     if not any(isinstance(finder, _MovedModules) for finder in sys.meta_path):
         # First, or Python would find the files of a moved package and load them again under their old names.
         sys.meta_path.insert(0, _MovedModules())
 
 
 def moved_names(module: str) -> Callable[[str], object]:
-    """Returns the ``__getattr__`` of a module that has lost names, or of a package that has lost modules.
+    """Return the ``__getattr__`` that resolves names or submodules that have moved out of ``module``.
 
     A package's own modules are imported on first access too: earlier releases loaded most of them at once.
     """

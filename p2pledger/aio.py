@@ -90,11 +90,11 @@ class _Awaited(Generic[_Inner]):
         await _finished(partial(self.blocking.__exit__, kind, error, trace))
 
     async def aclose(self) -> None:
-        """Close it without an ``async with`` block. Closing twice is harmless."""
+        """Close this object without an ``async with`` block. Closing twice is harmless."""
         await self.__aexit__(None, None, None)
 
     async def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        """Run any Trio function in this object's thread. Where it takes a ledger or a client, give ``inner``."""
+        """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
         return await _result(self.blocking.portal, partial(function, *arguments, **named))
 
 
@@ -119,7 +119,7 @@ def _in_thread(work: Callable[[], _T]) -> Future[_T]:
 
 
 async def _finished(closing: Callable[[], None]) -> None:
-    """Close something in a thread. A cancellation ends only the wait."""
+    """Run ``closing`` in a thread and wait for it. If the wait is cancelled, ``closing`` still runs to its end."""
     await asyncio.shield(asyncio.wrap_future(_in_thread(closing)))
 
 
@@ -139,7 +139,7 @@ def _close(future: Future[_Opened]) -> None:
 
 
 def _awaitable(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a method for asyncio that calls this one in the portal's thread. Cancelling it cancels that call."""
+    """Return an asyncio version of a Trio method. It runs in the Trio thread, and cancellation is passed on."""
 
     async def wait(self: _Awaited[Any], /, *arguments: Any, **named: Any) -> Any:
         return await _result(self.blocking.portal, sync.as_task(method, self.inner, *arguments, **named))
@@ -148,7 +148,7 @@ def _awaitable(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _awaitable_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Like ``_awaitable``, in the thread of the client that is the first argument."""
+    """Return an asyncio version of a Trio method whose first argument is a client. It runs in that client's thread."""
 
     async def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
         return await client.run_trio(method, self.inner, client.inner, *arguments, **named)
@@ -214,11 +214,11 @@ def _awaited_entry(
 
 
 class Earlier(AwaitedEarlier, _Awaited["index.Earlier"]):
-    """The queries of ``Client.at`` for asyncio."""
+    """The asyncio interface for querying an earlier state of the ledger. ``Client.at`` opens it."""
 
 
 class Client(AwaitedClient, _Awaited[low.Client]):
-    """``p2pledger.Client`` for asyncio. All its methods are awaited."""
+    """The asyncio version of ``p2pledger.Client``. All its methods are awaited."""
 
     blocking: sync.Client
     connect = staticmethod(_awaited_entry(sync.Client.connect, lambda blocking: Client(blocking)))
@@ -237,7 +237,7 @@ class Client(AwaitedClient, _Awaited[low.Client]):
 
 
 class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
-    """``p2pledger.Ledger`` for asyncio."""
+    """The asyncio version of ``p2pledger.Ledger``."""
 
     blocking: sync.Ledger
 
@@ -248,35 +248,38 @@ class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
 
     @property
     def market(self) -> Market[Coroutine[Any, Any, Outcome]]:
-        """Every operation as a method: ``await ledger.market.instruct(by="broker-1", ...)``."""
+        """An object with a method for each market operation: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
     def events(
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.events.Event]:
-        """``Ledger.events`` for ``async for`` in asyncio."""
+        """Return the stream of ``p2pledger.Ledger.events``, to be read with ``async for`` in asyncio."""
         return Stream(self.blocking.portal, self.inner.events(account, asset=asset, after=after, until=until))
 
     def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.executions.Execution]:
-        """``Ledger.executions`` for ``async for`` in asyncio."""
+        """Return the stream of ``p2pledger.Ledger.executions``, to be read with ``async for`` in asyncio."""
         return Stream(self.blocking.portal, self.inner.executions(account, after=after, until=until))
 
 
 connect = _awaited_entry(sync.connect, Ledger)
-"""``p2pledger.connect`` for ``async with`` in asyncio, with the same arguments."""
+"""The asyncio version of ``p2pledger.connect``, with the same arguments. Use it in ``async with``."""
 
 
 class LightClient(AwaitedLightClient):
-    """``p2pledger.LightClient``, whose methods take an ``aio.Client``. Concurrent calls must use the same one."""
+    """The asyncio version of ``p2pledger.LightClient``.
+
+    Its methods take an ``aio.Client``, which must be the same one in concurrent calls.
+    """
 
     def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
         self.inner = sync.LightClient(genesis, path).inner
 
 
 async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
-    """``p2pledger.audit_pool`` for asyncio."""
+    """Check that a confidential pool's notes sum to its units: ``p2pledger.audit_pool`` for asyncio."""
     from p2pledger.client.confidential import audit
 
     return await client.run_trio(audit.audit_pool, client.inner, asset)
@@ -285,7 +288,10 @@ async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
 async def write_opening(
     client: Client, transaction: bytes, keypairs: Iterable[Keypair] = (), *, with_change: bool = False
 ) -> bytes:
-    """``p2pledger.write_opening`` for asyncio."""
+    """Return a file that proves a confidential transaction and discloses its notes to whoever reads it.
+
+    This is ``p2pledger.write_opening`` for asyncio. Only the notes that these keys can read are disclosed.
+    """
     from p2pledger.client.confidential import disclosing
 
     return await client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
@@ -293,7 +299,7 @@ async def write_opening(
 
 @sync.like_cluster
 class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
-    """``p2pledger.Cluster`` for ``async with`` in asyncio, with the same arguments."""
+    """The asyncio version of ``p2pledger.Cluster``, with the same arguments. Use it in ``async with``."""
 
     blocking: sync.Cluster
 
@@ -307,11 +313,14 @@ class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
         return self
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """Connect as a party, or as any member by default, until ``aclose`` or the cluster's end. All keys can sign."""
+        """Connect as the party ``member``, or as any member by default, and return the ledger.
+
+        It can sign with all keys of the cluster, and stays open until ``aclose`` or the cluster's end.
+        """
         return Ledger(await _opened(partial(self.blocking.ledger, member, node)))
 
     async def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
-        """Like ``connect``, until ``aclose`` or the cluster's end."""
+        """Open a low-level client as ``connect`` does. It stays open until ``aclose`` or the cluster's end."""
         return Client(await _opened(partial(self.blocking.client, member, node, oversees=oversees)))
 
     def connect(
@@ -326,7 +335,7 @@ class Relayer(AwaitedRelayer, _Awaited["relayer.Relayer"]):
 
 
 class LinkedLedgers(AwaitedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
-    """``p2pledger.LinkedLedgers`` for asyncio."""
+    """The asyncio version of ``p2pledger.LinkedLedgers``."""
 
     blocking: sync.LinkedLedgers
 
@@ -339,7 +348,7 @@ class LinkedLedgers(AwaitedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
         return {name: self[name] for name in self.inner.ledgers}
 
     async def relayer(self, by: str | Mapping[str, str] = "") -> Relayer:
-        """Return a relayer between these ledgers, whose fees ``by`` pays."""
+        """Return a relayer between these ledgers. The party ``by`` pays the fees of its transactions."""
         return Relayer(await _opened(partial(self.blocking.relayer, by)))
 
 

@@ -148,17 +148,17 @@ def _verify_batch_by_libsodium(public_keys: Buffer, signatures: Buffer, messages
 
 
 def _verify_columns_by_libsodium(columns: _reference.Columns) -> Verdict:
-    """Verifies all signatures of scanned columns, the maker's among them."""
+    """Verify all signatures of a scanned batch with libsodium, including that of the batch's maker."""
     return verify_columns_by(columns, _verify_batch_by_libsodium)
 
 
 def _verify_all_by_libsodium(columns: Iterable[_reference.Columns]) -> list[Verdict]:
-    """Verifies all signatures of several scanned columns: a verdict for each."""
+    """Verify all signatures of several scanned batches with libsodium, and return a verdict for each batch."""
     return [_verify_columns_by_libsodium(item) for item in columns]
 
 
 def _validate_by_libsodium(data: Buffer, network_id: bytes, limits: Limits) -> tuple[_reference.Columns, Verdict]:
-    """Scans a *signed batch* and verifies all its signatures."""
+    """Scan a signed batch and verify all its signatures with libsodium. Return its columns and the verdict."""
     columns = _reference.scan_batch(data, network_id, limits)
     return columns, _verify_columns_by_libsodium(columns)
 
@@ -323,7 +323,7 @@ def ristretto_valid(points: Buffer) -> Flags:
 
 
 def description() -> str:
-    """One line that says which core runs, at which CPU level, and, for the reference, why."""
+    """Return one line that names the core in use, with its CPU level, or with the reason for the reference core."""
     if compiled:
         return f"compiled core, level {level()}"
     return f"REFERENCE CORE in plain Python (same results, far slower): {_reason}"

@@ -32,7 +32,7 @@ __all__ = ["p2pledger_cluster", "p2pledger_linked", "p2pledger_options"]
 
 @pytest.fixture(scope="session")
 def p2pledger_options() -> Mapping[str, Any]:
-    """The arguments of ``p2pledger.Cluster``: four nodes in this process, with keys that anybody can compute."""
+    """Return the arguments for the test cluster: four validators in this process, with keys from a fixed seed."""
     return {"validators": 4, "seed": 7, "processes": False}
 
 
@@ -47,7 +47,7 @@ def _opened_cluster(p2pledger_options: Mapping[str, Any]) -> Iterator[tuple[Clus
 
 @pytest.fixture
 def p2pledger_cluster(_opened_cluster: tuple[Cluster, Snapshot]) -> Cluster:
-    """A running cluster in its opening state."""
+    """Provide a running local cluster, reset to its opening state for each test."""
     cluster, opened = _opened_cluster
     cluster.restore(opened)
     return cluster
@@ -55,9 +55,9 @@ def p2pledger_cluster(_opened_cluster: tuple[Cluster, Snapshot]) -> Cluster:
 
 @pytest.fixture
 def p2pledger_linked(p2pledger_options: Mapping[str, Any]) -> Iterator[LinkedClusters]:
-    """The new linked networks ``securities`` and ``cash``, with a relayer.
+    """Start two linked networks, ``securities`` and ``cash``, with a relayer, for one test.
 
-    They are not restored from snapshots, since to the other ledger a restored one would look like a fork.
+    They are not restored from snapshots, because a restored ledger would look like a fork to the other one.
     """
     from p2pledger.sync import LinkedClusters
 

@@ -78,7 +78,10 @@ def replicate(
 
 
 async def account_id(ledger: Ledger | aio.Ledger, name: str) -> bytes:
-    """Return a party's account, as entries and transfers have it. Raises InvalidInput ``unknown_account``."""
+    """Return a party's account id, as it appears in channel entries and transfers.
+
+    Raises InvalidInput ``unknown_account``.
+    """
     inner, bridge = _bridged(ledger)
     return await bridge(lambda: proved_account(inner.client, LightClient(inner.client.genesis), name))
 

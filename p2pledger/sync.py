@@ -122,11 +122,11 @@ class Blocking(Generic[_Inner]):
             opened.__exit__(kind, error, trace)
 
     def close(self) -> None:
-        """Close it without a ``with`` block, as in a notebook. Closing twice is harmless."""
+        """Close this object without a ``with`` block, as in a notebook. Closing twice is harmless."""
         self.__exit__(None, None, None)
 
     def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        """Run any Trio function in this object's thread. Where it takes a ledger or a client, give ``inner``."""
+        """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
         return started(self.portal, partial(function, *arguments, **named)).result()
 
 
@@ -171,7 +171,7 @@ def _close_in(portal: BlockingPortal, close: Callable[[], object]) -> None:
 
 
 def _blocking(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a method that calls this one in the portal's thread, and waits for its result."""
+    """Return a blocking version of a Trio method. It runs the method in the Trio thread and waits for the result."""
 
     def wait(self: Blocking[Any], /, *arguments: Any, **named: Any) -> Any:
         return started(self.portal, as_task(method, self.inner, *arguments, **named)).result()
@@ -180,7 +180,7 @@ def _blocking(method: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _blocking_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Like ``_blocking``, in the thread of the client that is the first argument."""
+    """Return a blocking version of a Trio method whose first argument is a client. It runs in that client's thread."""
 
     def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
         return client.run_trio(method, self.inner, client.inner, *arguments, **named)
@@ -232,7 +232,10 @@ class Buffered(Generic[_T]):
 
     @property
     def stale(self) -> Staleness | None:
-        """Set while a stream of events or executions has no current node. An absence of items then proves nothing."""
+        """The staleness report while a stream of events or executions has no up-to-date node; otherwise None.
+
+        While it is set, an absence of items does not prove that nothing has happened.
+        """
         return getattr(self.inner, "stale", None)
 
     async def _fill(self) -> bool:
@@ -283,11 +286,11 @@ def _opens(
 
 
 class Earlier(BlockingEarlier, Blocking["index.Earlier"]):
-    """The queries of ``Client.at`` for any thread."""
+    """The blocking interface for querying an earlier state of the ledger. ``Client.at`` opens it."""
 
 
 class Client(BlockingClient, Blocking[low.Client]):
-    """``p2pledger.Client`` for any thread."""
+    """A blocking version of ``p2pledger.Client``, which any thread may use."""
 
     connect = staticmethod(_opens(low.Client.connect, lambda: Client))
 
@@ -307,7 +310,7 @@ class Client(BlockingClient, Blocking[low.Client]):
 
 
 class Ledger(BlockingLedger, Blocking[api.Ledger]):
-    """``p2pledger.Ledger`` for any thread."""
+    """A blocking version of ``p2pledger.Ledger``, which any thread may use."""
 
     def __init__(self, portal: BlockingPortal, inner: api.Ledger) -> None:
         self.portal = portal
@@ -330,7 +333,7 @@ class Ledger(BlockingLedger, Blocking[api.Ledger]):
 
     @property
     def market(self) -> Market[Outcome]:
-        """Every operation as a method: ``ledger.market.instruct(by="broker-1", ...)``."""
+        """An object with a method for each market operation: ``ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
     def events(
@@ -351,7 +354,10 @@ connect = _opens(connecting.connect, lambda: Ledger)
 
 
 class LightClient(BlockingLightClient):
-    """``p2pledger.LightClient``, whose methods take a ``sync.Client``. Concurrent calls must use the same one."""
+    """The blocking version of ``p2pledger.LightClient``.
+
+    Its methods take a ``sync.Client``, which must be the same one in concurrent calls.
+    """
 
     def __init__(self, genesis: Genesis, path: str | Path | None = None) -> None:
         from p2pledger.client.light import client
@@ -360,7 +366,7 @@ class LightClient(BlockingLightClient):
 
 
 def audit_pool(client: Client, asset: bytes) -> PoolAudit:
-    """``p2pledger.audit_pool`` for any thread."""
+    """Check that a confidential pool's notes sum to its units: the blocking ``p2pledger.audit_pool``."""
     from p2pledger.client.confidential import audit
 
     return client.run_trio(audit.audit_pool, client.inner, asset)
@@ -369,7 +375,10 @@ def audit_pool(client: Client, asset: bytes) -> PoolAudit:
 def write_opening(
     client: Client, transaction: bytes, keypairs: Iterable[Keypair] = (), *, with_change: bool = False
 ) -> bytes:
-    """``p2pledger.write_opening`` for any thread."""
+    """Return a file that proves a confidential transaction and discloses its notes to whoever reads it.
+
+    This is the blocking ``p2pledger.write_opening``. Only the notes that these keys can read are disclosed.
+    """
     from p2pledger.client.confidential import disclosing
 
     return client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
@@ -378,7 +387,7 @@ def write_opening(
 def like(
     init: Callable[Concatenate[_Inner, _P], None],
 ) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, _P], None]]:
-    """Give a constructor the signature of another."""
+    """Return a decorator that gives a constructor the signature of ``init``."""
     return lambda own: update_wrapper(own, init)
 
 
@@ -397,7 +406,7 @@ def like_cluster(kind: type[_T]) -> type[_T]:
 
 @like_cluster
 class Cluster(BlockingCluster, Blocking["local.Cluster"]):
-    """``p2pledger.Cluster`` for ``with``, with the same arguments; any thread may use it."""
+    """The blocking version of ``p2pledger.Cluster``, with the same arguments. Use it in ``with``, from any thread."""
 
     _wanted: Callable[[], AbstractAsyncContextManager[Any]] | None = None
     """Creates the Trio cluster. None if this cluster belongs to a ``LinkedClusters``, which starts it."""
@@ -424,7 +433,10 @@ class Cluster(BlockingCluster, Blocking["local.Cluster"]):
             raise AttributeError(f"a cluster has no {name!r}")
 
     def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """Connect as a party, or as any member by default, until ``close`` or the cluster's end. All keys can sign."""
+        """Connect as the party ``member``, or as any member by default, and return the ledger.
+
+        It can sign with all keys of the cluster, and stays open until ``close`` or the cluster's end.
+        """
         ledger = self.run_trio(self.inner.ledger, member, node)
         return Ledger._part(self.portal, ledger, ledger.aclose)
 
@@ -441,7 +453,7 @@ class Relayer(BlockingRelayer, Blocking["relayer.Relayer"]):
 
 
 class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
-    """``p2pledger.LinkedLedgers`` for any thread."""
+    """A blocking version of ``p2pledger.LinkedLedgers``, which any thread may use."""
 
     if TYPE_CHECKING:
         inner: linked.LinkedLedgers
@@ -455,7 +467,7 @@ class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
         return {name: self[name] for name in self.inner.ledgers}
 
     def relayer(self, by: str | Mapping[str, str] = "") -> Relayer:
-        """Return a relayer between these ledgers, whose fees ``by`` pays."""
+        """Return a relayer between these ledgers. The party ``by`` pays the fees of its transactions."""
         return Relayer._part(self.portal, self.run_trio(self.inner.relayer, by))
 
 

@@ -52,7 +52,7 @@ class Effort(Enum):
     """Where a node computes the answer to a query."""
 
     LIGHT = auto()
-    """at once, in its main loop"""
+    """The query is answered at once, in the node's main loop."""
     HEAVY = auto()
     """The query runs in a worker, one at a time for each client."""
     TRIAL = auto()
@@ -60,7 +60,7 @@ class Effort(Enum):
 
 
 class LogHead(NamedTuple):
-    """The row that commits to a proved log (``network/proved_logs.py``), and where its entries are.
+    """The row that commits to a proved log (``network/proved_logs.py``), and the blocks that hold its entries.
 
     Each batch with an entry contains the bytes ``marker``. The log began in the block of ``first_height``, and
     ``previous_height`` and ``last_height`` are its last two blocks with entries, or 0.
@@ -95,7 +95,7 @@ class BlockSignal(Protocol):
     """Connects an index to the node's block log."""
 
     async def wait(self) -> None:
-        """Return when ``chain.db`` has got final blocks since the last call."""
+        """Wait until new final blocks have been stored in ``chain.db`` since the last call."""
 
     def hurry(self) -> None:
         """Store the next final block without the usual pauses, because a reader waits for it."""
@@ -103,7 +103,7 @@ class BlockSignal(Protocol):
 
 class Gatekeeper(Protocol):
     def __call__(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
-        """Return None if a client or an observer may connect; else the code and the sentence of the refusal."""
+        """Return None if a client or an observer may connect, else the code and the message of the refusal."""
 
 
 class Access(Protocol):
@@ -146,7 +146,7 @@ class Application(Protocol[AccessT]):
         """Execute a block's verified batches on the state after its parent. Raise PeerFault for an invalid header."""
 
     def execution_us(self, batch: core.Columns) -> int:
-        """Estimate the time that a batch takes. A node executes a short block in its main loop."""
+        """Estimate a batch's execution time in microseconds. A node executes a short block in its main loop."""
 
     def next_task_ms(self, state: Readable) -> int | None:
         """Return when this state needs a block even without transactions; None if never."""
@@ -174,13 +174,13 @@ class Application(Protocol[AccessT]):
         """Return whether some clients may not read everything."""
 
     def access(self, state: Readable, key: bytes, session: str, node_key: bytes) -> AccessT:
-        """Return the rights of a session's key and name at the node of ``node_key``."""
+        """Return the read rights of a client, given its key and its session's name, at the node with ``node_key``."""
 
     def may_read(self, access: AccessT, transaction: bytes) -> bool:
         """Return whether a client may have a signed transaction of a final block."""
 
     def effort(self, query: Query, state: FinalState) -> Effort:
-        """Classify a query of one of its kinds. The arguments are not validated yet."""
+        """Return where an application query must be computed. The query's arguments are not validated yet."""
 
     def prepare(self, query: Query, state: FinalState, access: AccessT) -> tuple[Callable[[], Reply], int]:
         """Return the function that computes an answer, and its estimated time in microseconds.
@@ -212,7 +212,7 @@ class Application(Protocol[AccessT]):
 
     @property
     def row_names(self) -> Mapping[tuple[Table, int], str]:
-        """(table, kind of row) -> its label in the metrics."""
+        """The label in the metrics for each (table, kind of row)."""
 
     def has_parked_tasks(self, state: Readable) -> bool:
         """Return whether a scheduled task has failed and waits for an operator. It is a metric."""
@@ -220,7 +220,10 @@ class Application(Protocol[AccessT]):
     def keep_index(
         self, directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal
     ) -> Awaitable[None]:
-        """Run the history index of a node that has one, until cancelled. ``listens`` gets its port, or 0."""
+        """Run the node's history index until cancelled.
+
+        ``listens`` is called with the index's port, or 0 while it starts.
+        """
 
     def indexed_height(self, directory: Path, network_id: bytes) -> int:
         """Return the height that a node's index has reached. Pruning keeps the blocks above it."""
@@ -230,7 +233,7 @@ _load_default: Callable[[], Application[Any]]
 
 
 def set_default(load: Callable[[], Application[Any]]) -> None:
-    """Name the application of nodes that are given none. ``load`` is not called until one needs it."""
+    """Set the default application for nodes that are given none. ``load`` is called only when a node needs it."""
     global _load_default
     _load_default = load
 

@@ -92,7 +92,7 @@ _SENDER_BYTES: Final = 4_194_304
 _SIDE_BLOCKS: Final = 1_024
 """The maximum number of tree blocks outside the head's chain; twice as many if orphans wait for them."""
 _ALIKE: Final = 2
-"""Unrequested blocks accepted from one key for one slot. Two are enough as evidence of equivocation."""
+"""The most unrequested blocks that are accepted from one key for one slot. Two suffice to prove equivocation."""
 _MOST_ALIKE: Final = 16
 """The most blocks held from one key for one slot, not counting those with children."""
 _REFUSED: Final = 4_096
@@ -116,7 +116,7 @@ _WARNING_INTERVAL_MS: Final = 60_000
 
 @dataclass(frozen=True, slots=True)
 class _Deferral:
-    """A rival that outweighs our chain so far. It is held here, because a flood could evict it from the orphans."""
+    """A rival chain that outweighs ours so far. It is kept here because a flood could evict it from the orphans."""
 
     tree: Sequence[Header]
     fork: Past
@@ -210,7 +210,7 @@ class ChainEngine(Engine):
         self._sealed_by: dict[tuple[bytes, int], list[TreeBlock]] = {}
         """Blocks of the tree by key and slot."""
         self._ranges_of: dict[bytes, list[tuple[int, int, TreeBlock]]] = {}
-        """By key, its blocks in the tree that confirm heights, each with the confirmed range."""
+        """For each producer key, its blocks in the tree that confirm heights, as (first height, last height, block)."""
         self._accused: set[bytes] = set()
         self._orphans = Orphans(_ORPHAN_BYTES, _SENDER_BYTES)
         """Blocks with valid seals whose parents are not executed in the tree yet."""
@@ -230,7 +230,8 @@ class ChainEngine(Engine):
         """The number of orphans received since the last full scan, at ``_looked_ms``."""
         self._looked_ms = 0
         self._weighed: dict[bytes, list[bytes]] = {}
-        """Rivals that were found lighter: the lowest block of each, and all its blocks."""
+        """The rival chains that were found lighter than ours: the ids of each one's blocks, by its lowest block's id.
+        """
         self._unweighed: list[bytes] = []
         """The lowest blocks of the rivals that wait to be weighed, in order."""
         self._deferral: _Deferral | None = None
@@ -271,7 +272,7 @@ class ChainEngine(Engine):
 
     @property
     def produces(self) -> bool:
-        """Whether this engine seals blocks when it may (False: it observes)."""
+        """Whether this engine produces blocks. If False, it only observes."""
         return self._producer is not None
 
     @property
@@ -289,7 +290,7 @@ class ChainEngine(Engine):
 
     @property
     def size(self) -> int:
-        """Blocks that are held, in the tree and outside it."""
+        """The number of blocks held, in the tree and among the orphans."""
         return len(self._tree) + len(self._orphans)
 
     def knows(self, name: bytes) -> bool:
@@ -301,7 +302,7 @@ class ChainEngine(Engine):
         return (orphan.block.header.proposer for orphan in self._orphans.descendants(name))
 
     def newest_blocks(self) -> tuple[Block, ...]:
-        """Return the blocks that show a newly connected peer this engine's position."""
+        """Return the head block, if any, to show a newly connected peer how far this engine's chain reaches."""
         return () if self._head.block is None else (self._head.block,)
 
     # --- the two doors ----------------------------------------------------------------------------------------------
@@ -530,9 +531,10 @@ class ChainEngine(Engine):
                 return
 
     def _prune_alike(self, newest: TreeBlock) -> None:
-        """Limit the blocks of one key for one slot. An attacker can cheaply give each of them a waiting child.
+        """Limit the number of childless blocks that one key has sealed for one slot.
 
-        The peer that sent the most loses its oldest, so a flood cannot evict the block that others build on.
+        An attacker can cheaply get such blocks admitted, by sending an orphan child for each. The peer that sent the
+        most loses its oldest, so a flood cannot evict the block that others build on.
         """
         alike = self._sealed_by.get((newest.ref.proposer, newest.ref.view), []) if self._rule.slotted else []
         idle = [node for node in alike if not node.children and node is not self._head]
@@ -659,7 +661,7 @@ class ChainEngine(Engine):
         return one
 
     def _chain(self, node: TreeBlock) -> Iterator[TreeBlock]:
-        """A block and its ancestors, down to the last final one."""
+        """Yield a block and its ancestors, down to the last final block."""
         current: TreeBlock | None = node
         while current is not None:
             yield current
@@ -716,7 +718,7 @@ class ChainEngine(Engine):
         self._out.append(LetGo(tuple(each.ref.id for each in gone)))
 
     def _forget(self, nodes: Iterable[TreeBlock]) -> None:
-        """Remove blocks from the lists by key, and remember the stale ones."""
+        """Remove blocks from the indexes by producer. Record as stale each one that was executed but is not final."""
         for node in nodes:
             if node.executed and node.ref.id not in self._past:
                 self._stale.append(Past(node.ref, node.note))

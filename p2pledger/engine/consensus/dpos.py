@@ -68,7 +68,7 @@ class DposProof:
 
 
 class DposRule:
-    """``Rule`` for delegated stake."""
+    """The ``Rule`` for delegated proof of stake."""
 
     slotted = True
     ranged = True
@@ -103,7 +103,7 @@ class DposRule:
         return 1 if commitment_to(reveal) == due else "bad_reveal"
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
-        """The delegate's next slot within two rounds."""
+        """Return the delegate's next turn within two rounds, or None."""
         assert isinstance(standing, DposStanding)
         for later in range(slot, slot + 2 * len(standing.delegates)):
             if standing.producer(later) == key:
@@ -139,7 +139,7 @@ class DposRule:
         return tagged_hash(COMMITMENT_TAG, keypair.seed + self._network_id + slot.to_bytes(8, "big"))
 
     def _opened(self, due: bytes, slot: int, keypair: Keypair) -> bytes:
-        """Return the secret behind this key's commitment; empty if it is unknown here, and the slot is then lost."""
+        """Return the secret that opens the commitment ``due``; empty if it is not found, which loses the slot."""
         for earlier in range(slot - 1, max(-1, slot - 1 - _SLOTS_SEARCHED), -1):
             secret = self._secret(earlier, keypair)
             if commitment_to(secret) == due:

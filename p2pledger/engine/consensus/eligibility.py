@@ -62,7 +62,7 @@ class DposStanding:
 
 @dataclass(frozen=True, slots=True)
 class PoaStanding:
-    """The authorities, without those that evidence has excluded."""
+    """The state that proof of authority needs: the authorities that have not been excluded for equivocation."""
 
     validators: Validators
 

@@ -169,7 +169,7 @@ class Checked(Input):
 
 @dataclass(frozen=True, slots=True)
 class Built(Input):
-    """The leader's own new block for its view, or None if there was nothing to do after all."""
+    """The node's answer to ``Build``: the new block for this view, or None if there was no work after all."""
 
     view: int
     block: Block | None
@@ -255,7 +255,10 @@ class WantBlock(Effect):
 
 @dataclass(frozen=True, slots=True)
 class SetTimer(Effect):
-    """Call back with ``TimerFired`` at ``at_ms``; None cancels. Only the newest one counts."""
+    """Send ``TimerFired`` to the engine at ``at_ms``; None cancels the timer.
+
+    Each request replaces the previous one.
+    """
 
     at_ms: int | None
 
@@ -370,7 +373,7 @@ class WantBranch(Effect):
 class Work(Effect):
     """Try the nonces ``start .. start + count - 1``, appended to ``prefix``, against ``target``.
 
-    A new one replaces one that was not answered. (Proof of work.)
+    A new ``Work`` replaces an unanswered one. (Proof of work.)
     """
 
     view: int

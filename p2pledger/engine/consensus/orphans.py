@@ -29,7 +29,7 @@ class Orphan:
 
     @property
     def size_bytes(self) -> int:
-        """An estimate of the memory that it takes."""
+        """An estimate of the memory that the orphan takes, in bytes."""
         return _HEADER_BYTES + len(self.block.header.proof) + _DIGEST_BYTES * len(self.block.digests)
 
 
@@ -100,7 +100,7 @@ class Orphans:
         return list(self._by_parent)
 
     def drop_up_to(self, height: int) -> None:
-        """Drops all blocks at or below a height."""
+        """Drop all blocks at or below a height."""
         for name in [name for name, orphan in self._held.items() if orphan.block.height <= height]:
             self.pop(name)
 

@@ -96,7 +96,7 @@ class PoaRule:
         return poa_proof(confirm_from)
 
     def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
-        """Return whether the block is in turn. Only such blocks confirm."""
+        """Return whether the key owns this turn's slot. Only blocks of a slot's owner carry confirmations."""
         assert isinstance(standing, PoaStanding)
         return self._distance(standing, key, turn.slot) == 0
 

@@ -69,12 +69,12 @@ def kernel_wins(lot: bytes, base_target: int, age: int) -> bool:
 
 
 def next_modifier(modifier: bytes, lot: bytes) -> bytes:
-    """The modifier after a block whose kernel was ``lot``."""
+    """Return the modifier that follows a block whose winning draw (its kernel) was ``lot``."""
     return tagged_hash(MODIFIER_TAG, modifier + lot)
 
 
 class PosRule:
-    """``Rule`` for coin-age."""
+    """The ``Rule`` for proof of stake by coin-age."""
 
     slotted = True
     ranged = False

@@ -35,7 +35,7 @@ _MIN_SAMPLES: Final = 64
 
 
 def work_hash(header: Header) -> int:
-    """The double SHA-256 of the header's canonical bytes, as a number."""
+    """Return the double SHA-256 of the header's canonical bytes, as a number."""
     return int.from_bytes(sha256(sha256(header.encode()).digest()).digest(), "big")
 
 
@@ -46,12 +46,12 @@ def search_prefix(header: Header) -> bytes:
 
 
 def weight_of_target(target: int) -> int:
-    """The expected number of hashes that meet a target once."""
+    """Return the expected number of hashes that are needed to meet a target once."""
     return (1 << 256) // (target + 1)
 
 
 class PowRule:
-    """``Rule`` for proof of work."""
+    """The ``Rule`` for proof of work."""
 
     slotted = False
     ranged = False

@@ -32,9 +32,9 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["Producer"]
 
 _SLICE: Final = 65_536
-"""Nonces in one slice of search."""
+"""The number of nonces that one ``Work`` request tries."""
 _RENEW_MS: Final = 1_000
-"""Time after which a template for a search is renewed."""
+"""The age at which the block template that is being mined is rebuilt."""
 
 
 @dataclass(slots=True)
@@ -92,7 +92,7 @@ class Producer:
         self._renew = True
 
     def decline(self, parent: bytes, view: int) -> None:
-        """Give up this head and slot after their block was invalid."""
+        """Stop building on this parent in this slot, because the block that was built there was invalid."""
         self._declined = (parent, view)
 
     def look(self, head: TreeBlock, final_height: int, standing: Standing, now_ms: int) -> int | None:
@@ -154,11 +154,11 @@ class Producer:
         return nothing if self._is_locked_out(parent, final_height) else min(nothing, self.first_open(final_height))
 
     def first_open(self, final_height: int) -> int:
-        """The lowest height that this key may still confirm."""
+        """Return the lowest height that this key may still confirm: above the final one and all that it confirmed."""
         return max(self.promise.confirmed_to, final_height) + 1
 
     def _is_locked_out(self, parent: TreeBlock, final_height: int) -> bool:
-        """Whether a chain leaves out the block on which this producer is locked, and is not justified above it."""
+        """Return whether this parent's chain omits the producer's locked block and has no higher justified block."""
         promise = self.promise
         if promise.lock_height <= final_height or parent.tally.justified > promise.lock_height:
             return False
@@ -166,7 +166,7 @@ class Producer:
         return locked is None or locked.ref.id != promise.lock
 
     def bind(self, node: TreeBlock, final_height: int) -> None:
-        """Add a block that this key has sealed to its promise."""
+        """Update this key's promise to cover a block that it has sealed: its slot, confirmed heights and lock."""
         assert node.block is not None
         promise = self.promise
         if node.ref.view > promise.slot:

@@ -27,7 +27,7 @@ class Clock:
     slot_ms: int
 
     def slot(self, time_ms: int) -> int:
-        """The slot of a time; negative before the genesis."""
+        """Return the slot that contains a time; negative before the genesis."""
         return (time_ms - self.genesis_time_ms) // self.slot_ms
 
     def start_ms(self, slot: int) -> int:
@@ -90,15 +90,18 @@ class Rule(Protocol):
         ...
 
     def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
-        """The next turn of a key on ``parent``, in ``slot`` or later; None if there is none soon."""
+        """Return a key's next turn to build on ``parent``, in ``slot`` or later; None if there is none soon."""
         ...
 
     def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
-        """The proof of a block made in this turn. ``confirm_from`` concerns rules that confirm ranges."""
+        """Return the header's proof for a block made in this turn.
+
+        Only rules that confirm ranges use ``confirm_from``.
+        """
         ...
 
     def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
-        """Whether a block made in this turn may confirm anything."""
+        """Return whether a block made in this turn may carry confirmations of heights."""
         ...
 
     def confirm_from(self, header: Header) -> int:
@@ -116,7 +119,7 @@ class Rule(Protocol):
         ...
 
     def usual_weight(self, note: object) -> int | None:
-        """Return the weight of a child of the noted block, if it is known without the state."""
+        """Return the weight of a block's child from the block's ``note``; None if that would need the state."""
         ...
 
     def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:

@@ -31,13 +31,13 @@ __all__ = ["Tally", "certificate_fault", "valid_votes"]
 
 
 def valid_votes(network_id: bytes, validators: Validators, votes: Sequence[Vote]) -> list[bool]:
-    """Which of these votes carry a good signature of their signer, in one batch. Signers must be in range."""
+    """Verify the votes' signatures in one batch, and return a flag for each vote. Signer indexes must be in range."""
     signatures = [(vote.signer, vote.signature) for vote in votes]
     return [flag == 1 for flag in _verify(validators, signatures, [vote.message(network_id) for vote in votes])]
 
 
 def _verify(validators: Validators, signatures: Sequence[tuple[int, bytes]], messages: Sequence[bytes]) -> bytes:
-    """A flag for each (signer, signature) and its message: 1 if it is valid."""
+    """Verify each (signer, signature) against its message. Return one byte for each, which is 1 if it is valid."""
     if not signatures:
         return b""
     members = validators.members
@@ -107,12 +107,15 @@ class Tally:
         self._certificates: list[Certificate] = []
         self._accused: set[int] = set()
         self._block: bytes | None = None
-        """The first block that a vote or certificate named; zero for a nullify."""
+        """The first block id that any vote or certificate of this view named. A nullify vote names the zero hash."""
         self._is_split = False
-        """Whether a different block has been named since. Until then there can be no contradiction."""
+        """Whether this view's votes and certificates name more than one block.
+
+        Only then can a signer have equivocated.
+        """
 
     def clear(self) -> None:
-        """Forgets all votes (the view is long past)."""
+        """Drop all votes, once their view is long past."""
         self._slots.clear()
         self._weights.clear()
         self._certificates.clear()
@@ -120,7 +123,7 @@ class Tally:
         self._block, self._is_split = None, False
 
     def holds(self, vote: Vote) -> bool:
-        """Whether this very vote is stored."""
+        """Return whether an identical vote is stored."""
         slot = self._slots.get((vote.kind, vote.signer))
         return slot is not None and slot.vote == vote
 
@@ -129,12 +132,15 @@ class Tally:
         return signer in self._accused
 
     def holds_checked(self, kind: VoteKind, block: bytes, signer: int, signature: bytes) -> bool:
-        """Whether this signature is known to be good."""
+        """Return whether this signature is stored and already verified."""
         slot = self._slots.get((kind, signer))
         return slot is not None and slot.checked and slot.vote.block == block and slot.vote.signature == signature
 
     def add(self, sender: bytes, vote: Vote, *, checked: bool = False) -> list[Effect]:
-        """Stores a vote whose epoch, view and signer are right. ``checked``: its signature is known to be good."""
+        """Store a vote, and return any evidence or offences that it reveals.
+
+        The caller has validated its epoch, view and signer. ``checked`` means that its signature is verified too.
+        """
         slot = self._slots.get((vote.kind, vote.signer))
         if slot is None:
             slot = self._fill(_Slot(vote, sender, checked))
@@ -252,7 +258,7 @@ class Tally:
         return self.weight(kind, block), found
 
     def certificate(self, kind: VoteKind, block: bytes, quorum: int) -> tuple[Certificate | None, list[Effect]]:
-        """The certificate of this kind for this block, once good votes of a quorum are here."""
+        """Return the certificate for this kind and block (None without a quorum), and any offences found."""
         weight, found = self.checked_weight(kind, block, quorum)
         if weight < quorum:
             return None, found

@@ -25,7 +25,7 @@ class TreeBlock:
     """The order of arrival. Of two equal chains, the earlier one wins."""
     tally: Tally
     loaded_height: int
-    """The height of the highest block on its chain that orders anything; -1 if none above the root does."""
+    """The height of the highest block with batches on this block's chain; -1 if there is none above the root."""
     accepted: bool = False
     executed: bool = False
     note: object = None

@@ -88,12 +88,15 @@ _STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_ke
 _OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
 """Settings that are written only where they are not the default, since an earlier release does not know them."""
 SERVE_PARTIES_FILE: Final = "serve-parties"
-"""An empty file. It is not a setting because earlier releases refuse a configuration with unknown ones."""
+"""The name of the empty file that lets registered parties connect as clients.
+
+It is not a setting, because earlier releases refuse a configuration with unknown settings.
+"""
 _LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 
 
 class _Unset(int):
-    """A released default value, distinguishable from the same number set by the operator."""
+    """An integer that marks a setting as not given. It equals the default of earlier releases."""
 
 
 UNSET: Final = _Unset(1_024)
@@ -120,7 +123,7 @@ class ServerConfig:
     """The node's display name: 1 to 64 bytes."""
     listen_host: str = "127.0.0.1"
     listen_port: int = 0
-    """0 picks a free port at every start."""
+    """The port on which the node listens; 0 picks a free port at every start."""
     peers: tuple[PeerAddress, ...] = ()
     """Other nodes to connect to, each with a key, a host and a port."""
     snapshot_every: int = 2_000
@@ -140,7 +143,7 @@ class ServerConfig:
     index: bool = False
     """Whether to keep an index of history by account, row and transaction."""
     index_port: int = 0
-    """Where the index listens; 0 picks a free port at every start."""
+    """The port on which the history index listens; 0 picks a free port at every start."""
     from_snapshot: bool = False
     """Whether a node without blocks starts from a peer's snapshot instead of the genesis."""
     max_snapshot_mib: int = UNSET
@@ -344,7 +347,7 @@ def load_manifest(path: Path) -> Topology:
 
 
 def manifest_text(path: Path) -> str:
-    """The text of a network manifest. BadConfiguration if it cannot be read."""
+    """Return the text of a network manifest. Raises BadConfiguration if it cannot be read."""
     try:
         data = read_bounded(path)
     except OSError as error:

@@ -32,7 +32,7 @@ _MOST_ADDRESS_BYTES: Final = 259
 
 
 def host_and_port(address: str, what: str = "the address", *, allow_any_port: bool = False) -> tuple[str, int]:
-    """The parts of HOST:PORT. BadConfiguration for anything else, and for port 0 unless ``allow_any_port``.
+    """Split HOST:PORT. Raises BadConfiguration for any other text, and for port 0 unless ``allow_any_port``.
 
     An absolute name keeps its final dot, which stops the resolver from trying its search domains.
     """
@@ -88,9 +88,7 @@ class Contact:
         return cls(key, name, host.removesuffix("."), port, region, time_ms, row.binary("signature", 64))
 
     def succeeding(self, earlier: Contact | None) -> Contact:
-        """Return this announced contact, with a trailing dot on its host if the earlier contact had the same name with
-        one.
-        """
+        """Return this contact, keeping the trailing dot of the earlier contact's host if the names are the same."""
         return replace(self, host=earlier.host) if earlier and earlier.host == f"{self.host}." else self
 
     def _message(self, network_id: bytes) -> bytes:

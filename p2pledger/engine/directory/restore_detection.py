@@ -92,7 +92,7 @@ def mark_original(directory: Path) -> None:
 
 
 def is_marked_original(directory: Path) -> bool:
-    """Return whether the directory has a mark that matches its files."""
+    """Return whether the directory's files match their recorded fingerprint, which shows that they are not copies."""
     path = directory / ORIGINAL_FILE
     if not path.exists():
         return False
@@ -125,7 +125,10 @@ def require_newest_votes(directory: Path, view: int) -> None:
 
 
 def note_later_vote(directory: Path, key: bytes) -> None:
-    """Keep a key from voting at all later starts, when its peers may have forgotten the vote."""
+    """Record that a peer has shown a vote of this key that the vote log lacks.
+
+    The key is then barred from voting at all later starts, by which time the peers may have forgotten that vote.
+    """
     write_durably(directory / LATER_VOTE_FILE, key)
 
 

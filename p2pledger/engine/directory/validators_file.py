@@ -29,7 +29,7 @@ def load_validators(directory: Path) -> Validators | None:
 
 
 def record_validators(directory: Path, validators: Validators) -> None:
-    """Write the set unless the file has it. Raises OSError."""
+    """Write the validator set to the node's directory, unless the same set is already recorded. Raises OSError."""
     known = load_validators(directory)
     if known is None or known.members != validators.members:
         seats = [(seat.key.hex(), seat.weight, seat.name) for seat in validators.members]

@@ -28,7 +28,7 @@ _CONFIRM_PATIENCE_MS: Final = 10_000
 
 
 class Driver:
-    """The state behind a ``Node``, and the ``Program`` of its transport."""
+    """Holds the state of a gossip ``Node``, and handles the calls of its transport (the interface ``Program``)."""
 
     def __init__(
         self,

@@ -26,7 +26,7 @@ A relay that rejects every second message leaves many, until a slower path fills
 """
 MAX_FRAGMENTED_RUNS: Final = 64
 MIN_GAPS: Final = 512
-"""Every run may have this many gaps. Only the ``MAX_FRAGMENTED_RUNS`` that were heard last keep more."""
+"""The number of sequence gaps that every run may keep. Only the ``MAX_FRAGMENTED_RUNS`` most recent runs keep more."""
 
 
 class Run:
@@ -72,7 +72,7 @@ class Run:
 
 
 class Runs:
-    """The runs of all origins, the least recently heard first."""
+    """The received sequence numbers of each run of each publisher, ordered from the least recently heard run."""
 
     def __init__(self) -> None:
         self._runs: OrderedDict[bytes, Run] = OrderedDict()

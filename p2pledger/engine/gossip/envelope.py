@@ -50,7 +50,10 @@ class Envelope:
         return ENVELOPE_TAG + encode((network, *self._header(), contents))
 
     def keeping(self, indexes: Container[int]) -> Envelope:
-        """Return the envelope with all other messages replaced by their digests. The signature stays valid."""
+        """Return the envelope with each message outside ``indexes`` replaced by its digest.
+
+        The signature stays valid.
+        """
         entries = (entry if index in indexes else _digest(entry) for index, entry in enumerate(self.entries))
         return replace(self, entries=tuple(entries))
 

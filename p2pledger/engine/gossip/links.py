@@ -11,20 +11,20 @@ from p2pledger.primitives.chain.messages import Ping, Pong, decode_message
 from p2pledger.primitives.errors import PeerFault
 
 _STILL_READING: Final = Pong(1)
-"""Sent unasked. It tells a neighbour that waits for the answer to its ping that this node is slow, not frozen."""
+"""An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
 
 
 class Links:
-    """The sessions of one relay. Call ``take_effects`` after using either."""
+    """Connects a relay to its sessions. Call ``take_effects`` after each call on this object or on the relay."""
 
     def __init__(self, relay: Relay) -> None:
         self.relay = relay
         self.sessions: dict[bytes, int] = {}
         """The session of each neighbour's key."""
         self.unanswered: Counter[bytes] = Counter()
-        """The neighbours that owe an answer to ``ping``, and how many."""
+        """The number of unanswered pings for each neighbour's key."""
         self.progress_ms = 0
-        """When an unanswered neighbour last reported that it is still reading."""
+        """The last time that a neighbour with an unanswered ping reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
         self.unconfirmed: list[bytes] = []

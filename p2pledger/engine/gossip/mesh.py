@@ -41,7 +41,7 @@ _PATIENCE_MS: Final = 10_000
 _MIN_PAUSE_MS: Final = 100
 _MAX_PAUSE_MS: Final = 3_000
 _QUIET_FAILURES: Final = 4
-"""Failed calls in a row before the warning, so that nodes that start together cause none."""
+"""The number of consecutive failed dials before a warning. Nodes that start together need a few attempts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ class Mesh:
         return messages
 
     def heartbeat(self, now_ms: int) -> None:
-        """Call this every ``HEARTBEAT_MS``."""
+        """Run the relay's periodic work. Call this every ``HEARTBEAT_MS``."""
         self._relay.heartbeat(now_ms)
 
     def leave(self, address: tuple[str, int]) -> None:

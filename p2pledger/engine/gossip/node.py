@@ -23,7 +23,7 @@ from p2pledger.primitives.errors import InvalidInput, require_type
 from p2pledger.primitives.keys import Keypair
 
 _MAX_QUEUED_BYTES: Final = 262_144
-"""``publish`` waits while this much is queued for signing."""
+"""The bytes of messages waiting to be signed at which ``publish`` blocks."""
 _TURN_S: Final = 0.01
 """How long a task may keep publishing before it lets the queued messages be signed and sent."""
 _REFUSALS: Final = {

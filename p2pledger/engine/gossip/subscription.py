@@ -39,7 +39,7 @@ class Signal:
 
 
 class Inbox:
-    """The node's side of a subscription."""
+    """The bounded queue of a subscription: the node puts messages in, and the subscriber takes them out."""
 
     def __init__(self, max_messages: int) -> None:
         self._max_messages = max_messages

@@ -53,7 +53,7 @@ It exceeds a reader's wait, so that a neighbour that waits for a stalled peer do
 
 
 class Program(Protocol):
-    """The side of a node that runs on the application's loop."""
+    """The callbacks through which the transport reaches its gossip node. They run on the application's event loop."""
 
     def listening(self, port: int) -> None: ...
     def admits(self, key: bytes) -> bool: ...
@@ -82,10 +82,10 @@ class Transport:
         They are queued on the application's loop, so they keep their order and survive a cancelled reader.
         """
         self._stalled: dict[int, int] = {}
-        """The stalled sessions, each with the bytes that it had taken until then."""
+        """For each stalled session, the number of bytes that had been written to it when it stalled."""
         self._overflowed: set[int] = set()
         self._last_pushed: dict[int, tuple[Session, int]] = {}
-        """Each session that has been pushed to, and its ``frames_out`` once the last such frame is written."""
+        """By number, each session that was sent payloads, and the value of its ``frames_out`` once all are written."""
         self._woken = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False

@@ -12,7 +12,7 @@ EPOCHS_AHEAD: Final = 2
 
 
 def approving_weight(approvals: tuple[tuple[bytes, bytes], ...], message: bytes, present: Validators) -> int:
-    """The weight of the present validators whose approval is valid; the approvals of others count nothing."""
+    """Return the total weight of the current validators whose approval is valid. Other approvals are ignored."""
     signers = [present.signer_of(key) for key in approving_keys(approvals, message, present)]
     return present.weight_of(signer for signer in signers if signer is not None)
 

@@ -30,7 +30,7 @@ class Period(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Attested(PartRow):
-    """By node key: a validator's newest attestation in the present period."""
+    """The latency that a validator last attested in the current period. The row's key is the validator's node key."""
 
     table: ClassVar[Table] = Table.CAPACITY
     kind: ClassVar[int] = 2
@@ -39,5 +39,5 @@ class Attested(PartRow):
 
 
 def period_of(books: Books) -> Period:
-    """The present period; all zeros unless capacity is elastic."""
+    """Return the current period of elastic capacity. Its fields are all zero unless capacity is elastic."""
     return books.row(Period, Period.key()) or Period()

@@ -50,7 +50,7 @@ _MAX_ROW_BYTES: Final = 16 * 2**20
 
 
 class Readable(Protocol):
-    """A frozen version or an open branch."""
+    """Read access to the state's rows. Both a frozen version and an open branch of the state provide it."""
 
     def get(self, table: int, key: bytes) -> bytes | None: ...
 
@@ -216,7 +216,7 @@ class Books:
         return self._state.get(table, _checked(table, key))
 
     def write(self, table: Table, key: bytes, row: bytes | None) -> None:
-        """Notes a row, or with None its deletion, in the journal."""
+        """Write an encoded row to the journal. None deletes the row."""
         self._note(table, key, row)
 
     def _note(self, table: Table, key: bytes, row: Noted) -> None:
@@ -226,7 +226,7 @@ class Books:
         journal[key] = row
 
     def row(self, kind: type[RowT], key: bytes) -> RowT | None:
-        """The row of this key in the kind's table."""
+        """Return the decoded row with this key in the table of ``kind``, or None. Own writes are visible."""
         journal = self._journal.get(kind.table)
         if journal is not None:
             noted = journal.get(key, _NOT_NOTED)
@@ -242,7 +242,7 @@ class Books:
         return row
 
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
-        """Writes a row, or with None takes it away."""
+        """Write a typed row to the journal. None deletes the row."""
         self._note(kind.table, key, row)
 
     def rows(self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, RowT]]:
@@ -298,7 +298,7 @@ class Books:
         return self._state.scan(table, prefix, after, limit)
 
     def assets_read(self, flag: int) -> list[bytes]:
-        """Return the assets that had this flag when these books read their rows."""
+        """Return the assets that were read through this object, and whose stored rows had this ``AssetFlag``."""
         flag = int(flag)
         return [asset for asset, row in self._seen.get(Asset, {}).items() if row is not None and row.flags & flag]
 
@@ -400,7 +400,10 @@ class Books:
         self.put(ValidatorsRow, validators_key(epoch), row)
 
     def validators_in_force(self, epoch: int) -> Validators:
-        """Like ``validators_in_force``. Of this transaction's own writes, only the row of this very epoch counts."""
+        """Return an epoch's validators.
+
+        This transaction's own writes count only if they set exactly this epoch's row.
+        """
         row = self.seats(epoch)
         return validators_in_force(self._state, epoch) if row is None else row.validators(epoch)
 
@@ -411,6 +414,6 @@ class Books:
         self.put(EvidenceRow, evidence_key(key, epoch), row)
 
     def is_reported(self, key: bytes) -> bool:
-        """Whether there is evidence against a public key, of whatever epoch."""
+        """Return whether there is evidence against a public key, from any epoch."""
         noted = any(place[:32] == key for place in self._journal.get(Table.EVIDENCE, ()))
         return noted or is_reported(self._state, key)

@@ -69,7 +69,7 @@ def block_limits(state: Readable) -> BlockLimits:
 
 
 def limits_under(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
-    """Return the limits of a block that these values govern."""
+    """Return the block limits that follow from these parameters and capacity terms."""
     work = terms.block_work
     if terms.elastic:
         work = max(1, work * parameters.block_bytes // terms.elastic_max_bytes)

@@ -25,11 +25,11 @@ class Chainspec:
     faults: Faults = NO_FAULTS
     profile: str = "consortium"
     restarted: Genesis | None = field(default=None, repr=False, compare=False)
-    """The genesis, if it has restarts."""
+    """The genesis, if it records any restarts of the network; otherwise None."""
     genesis_hash: bytes = field(default=b"", repr=False, compare=False)
     """The hash of the founding genesis, by which other ledgers name this one."""
     founders: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    """The names of that genesis's members."""
+    """The names of the members in the founding genesis."""
 
     @classmethod
     def of(cls, genesis: Genesis, faults: Faults = NO_FAULTS) -> Chainspec:
@@ -38,5 +38,5 @@ class Chainspec:
         return cls(*constants, faults, genesis.profile, genesis if genesis.restarts else None, *founding)
 
     def epoch_of(self, height: int) -> int:
-        """The epoch of simplex in which a height lies: epoch e holds the heights e L + 1 .. (e + 1) L."""
+        """Return the Simplex epoch of a height. With L blocks per epoch, epoch e has the heights eL + 1 to (e + 1)L."""
         return max(0, height - 1) // self.parameters.epoch_blocks

@@ -79,7 +79,10 @@ _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
 
 Trusted: TypeAlias = bytes | str | Genesis | None
-"""A known genesis hash, also in hexadecimal; or the genesis itself, which also admits files from before a restart."""
+"""The genesis that a verifier trusts: its hash, as bytes or in hexadecimal, or the genesis itself.
+
+The genesis itself also lets the verifier accept files from before a restart of the network.
+"""
 
 
 class Chain(Protocol):
@@ -97,7 +100,7 @@ class Chain(Protocol):
 
 
 class ValidatorSets(Protocol):
-    """The validators of the first epochs, by epoch. Iteration gives each different set at least once."""
+    """The validator sets from epoch 0 on, indexed by epoch. Iteration yields each distinct set at least once."""
 
     def __len__(self) -> int: ...
     def __getitem__(self, epoch: int, /) -> Validators: ...

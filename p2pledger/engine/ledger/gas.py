@@ -25,9 +25,9 @@ GAS_PER_MS: Final = 10_000
 MIN_BLOCK_GAS: Final = MAX_GAS + WAKE_UP_GAS
 GAS_PER_WORK: Final = 4 * GAS_PER_MS // 1_000
 PREPAID_GAS: Final = CALL_WORK * GAS_PER_WORK
-"""A call's static work covers this much, so that a block that is full of ordinary calls can run them all."""
+"""The gas that a call's fixed work charge already covers, so that a block full of ordinary calls can run them all."""
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
-"""Once the programs of one party have emitted so much in a block, further calls to them wait for the next block."""
+"""The event bytes that one party's programs may emit in a block, before further calls to them are deferred."""
 
 _EMITTED: Final = Struct(">32sQ")
 
@@ -62,7 +62,7 @@ class GasBudget:
         return True
 
     def for_core(self, chain_id: int) -> tuple[int, int, int, int, int, int, bytes]:
-        """Return the argument ``gas`` of ``Branch.execute_plain``."""
+        """Return this budget as the tuple that the core takes as the argument ``gas`` of ``Branch.execute_plain``."""
         emitted = b"".join([_EMITTED.pack(*each) for each in self.event_bytes.items()])
         spent = self.spent, self.by_maker.get(self.maker, 0)
         return chain_id, self.limit, self.makers, *spent, min(self.work_limit, self.limit), emitted
@@ -79,10 +79,10 @@ class GasBudget:
         self.work_limit = self.spent + max(work * GAS_PER_WORK, MAX_GAS)
 
     def wake_ups_left(self) -> int:
-        """Return how many more wake-ups are sure to fit. Only scheduled tasks may ask."""
+        """Return how many more scheduled wake-ups of programs are sure to fit. Only scheduled tasks may call this."""
         return max(0, self.limit // 4 - self.spent) // WAKE_UP_GAS
 
     def charge(self, gas: int) -> None:
-        """Count gas, or give some back if it is negative."""
+        """Charge gas to the block and to the current batch maker. A negative amount is a refund."""
         self.spent += gas
         self.by_maker[self.maker] += gas

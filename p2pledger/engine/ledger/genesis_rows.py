@@ -30,7 +30,10 @@ from p2pledger.primitives.policies import Policy
 
 
 def genesis_branch(genesis: Genesis) -> core.Branch:
-    """Return an open branch with these rows. BadConfiguration where the genesis contradicts itself."""
+    """Return an open state branch with the rows that a genesis defines.
+
+    Raises BadConfiguration if it is inconsistent.
+    """
     genesis.check()
     branch = core.empty_state(KEY_WIDTHS).branch()
     for number, value in enumerate(genesis.parameters.values(), start=1):

@@ -116,7 +116,7 @@ class Outcome:
 
     @property
     def roots(self) -> tuple[bytes, bytes]:
-        """State root and receipts root, as they must stand in a child's header."""
+        """The state root and the receipts root, which the next block's header must carry."""
         return self.state_root, self.receipts_root
 
     def receipt(self, index: int) -> Receipt:

@@ -57,12 +57,12 @@ class CapacityTerms:
     elastic_min_bytes: int = 0
     elastic_max_bytes: int = 0
     elastic_step_bytes: int = 0
-    """The bytes that one increase adds."""
+    """The bytes that one increase of elastic capacity adds to ``block_bytes``."""
     elastic_lower_percent: int = 75
-    """The percentage that remains after one decrease."""
+    """The percentage of ``block_bytes`` that remains after one decrease of elastic capacity."""
     latency_objective_ms: int = 0
     latency_band_ms: int = 0
-    """The dead band, on either side of the objective."""
+    """The margin on either side of ``latency_objective_ms`` within which the block size is not adjusted."""
     program_gas: Annotated[int, since(5)] = 0
     """The gas of one block's programs; 0 = a default that follows the view timeout (``block_gas``)."""
 
@@ -80,7 +80,7 @@ _MAX_CACHED: Final = 16
 _BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
 _MOST_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
-"""Bytes of plain trades that the core executes in a millisecond, over a million accounts."""
+"""The bytes of plain trades that the core executes per millisecond, in a state with a million accounts."""
 _LARGEST: Final = 2**40
 _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
     {
@@ -118,17 +118,17 @@ _OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_
 
 
 def parameters_in_force(state: Readable) -> Parameters:
-    """The parameters that govern the block above this state."""
+    """Return the parameters that govern the next block after this state."""
     return in_force(state)[0]
 
 
 def capacity_terms(state: Readable) -> CapacityTerms:
-    """The terms that govern the block above this state."""
+    """Return the capacity terms that govern the next block after this state."""
     return in_force(state)[1]
 
 
 def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
-    """Return both sets of values. A node asks several times a block, so they are cached by the table's root."""
+    """Return the next block's parameters and capacity terms. They are cached, as a node asks several times a block."""
     # The root of a branch would have to be computed first.
     root = cast("core.Version", state).table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
     if root is not None and (known := _BY_ROOT.get(root)):
@@ -142,7 +142,7 @@ def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
 
 
 def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chainspec:
-    """The chainspec of a genesis, with the parameters that govern the block above this state."""
+    """Return the chainspec with its parameters replaced by those that govern the next block after this state."""
     if not Gate.VOTED_PARAMETERS.applies(rules_version):
         return spec
     parameters = in_force(state)[0]

@@ -127,7 +127,7 @@ def parties(version: Readable) -> Iterator[tuple[bytes, Party]]:
 
 
 def accounts_named(version: Readable, name: str) -> tuple[bytes, ...]:
-    """The accounts of the parties of this name, in key order."""
+    """Return the accounts of the parties with this name, in key order."""
     return tuple(account for account, party in parties(version) if party.name == name)
 
 
@@ -165,7 +165,7 @@ def holding_of(version: Readable, asset: bytes, account: bytes) -> Holding:
 
 
 def holdings_of(version: Readable, account: bytes) -> Iterator[HoldingLine]:
-    """The statement of one account: every asset of which it holds something."""
+    """Yield an account's holding of each asset that it holds."""
     for asset, _ in rows(version, Table.ASSETS):
         row = version.get(Table.HOLDINGS, holding_key(asset, account))
         if row is not None:
@@ -173,7 +173,7 @@ def holdings_of(version: Readable, account: bytes) -> Iterator[HoldingLine]:
 
 
 def holdings_of_all(version: Readable, accounts: Sequence[bytes]) -> Iterator[HoldingLine]:
-    """Yield ``holdings_of`` each account. The accounts after the first must ascend.
+    """Yield the holdings of each account in turn. The accounts after the first must be in ascending order.
 
     With many accounts, it skips ahead to each asset's next holder. So an asset costs at most two rows for each of its
     holders, however many empty accounts there are, such as those of finished programs.
@@ -192,20 +192,20 @@ def holdings_of_all(version: Readable, accounts: Sequence[bytes]) -> Iterator[Ho
 
 
 def holders_of(version: Readable, asset: bytes, *, after: bytes | None = None, limit: int = _PAGE) -> list[HoldingLine]:
-    """Up to ``limit`` holders of one asset after the account ``after``, in the order of accounts."""
+    """Return up to ``limit`` holders of one asset after the account ``after``, ordered by account."""
     last = None if after is None else holding_key(asset, after)
     page = version.scan(Table.HOLDINGS, asset, last, limit)
     return [HoldingLine(asset, key[16:], Holding.decode(row)) for key, row in page]
 
 
 def locks_of(version: Readable, asset: bytes, account: bytes) -> Iterator[LockLine]:
-    """The controllers of one holding, in the order of their accounts."""
+    """Yield the locks on one holding, ordered by the controller's account."""
     for key, row in rows(version, Table.LOCKS, asset + account):
         yield LockLine(asset, account, key[48:], Lock.decode(row).amount)
 
 
 def native_of(version: Readable, account: bytes) -> int:
-    """The native money of an account that is not staked."""
+    """Return an account's free native money, which excludes its stakes."""
     row = version.get(Table.NATIVE, account)
     return 0 if row is None else Native.decode(row).free
 

@@ -15,7 +15,10 @@ _MAX_RECEIPT_BYTES: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """``code`` 0 is success. ``operation`` is the index of the one that failed, 65535 for the whole transaction."""
+    """The outcome of one transaction. A ``code`` of 0 means success.
+
+    ``operation`` is the index of the operation that failed, or 65535 if the transaction failed as a whole.
+    """
 
     id: bytes
     code: int
@@ -38,12 +41,12 @@ class Receipt:
         return f"Operation {self.operation + 1}: {sentence}"
 
     def encode(self) -> bytes:
-        """The leaf of this receipt under ``parent_receipts_root``."""
+        """Return the receipt's bytes, which are its leaf in the Merkle tree of ``parent_receipts_root``."""
         return encode((1, self.id, self.code, self.operation))
 
     @classmethod
     def decode(cls, data: bytes) -> Receipt:
-        """Raises PeerFault if it is malformed."""
+        """Decode a receipt. Raises PeerFault if it is malformed."""
         values = decode(data, limit_bytes=_MAX_RECEIPT_BYTES, what="receipt")
         fields = Fields(values, what="receipt", count=4, version=1)
         return cls(fields.binary("id", 32), fields.integer("code", most=65535), fields.integer("operation", most=65535))

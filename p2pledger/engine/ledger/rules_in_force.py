@@ -50,7 +50,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class RulesRow(TableRow):
-    """RULES: the epoch from which on a rules version is in force; the key is the version, in 4 bytes."""
+    """A row of RULES: the first epoch of a rules version. The row's key is the version, in 4 bytes."""
 
     table: ClassVar[Table] = Table.RULES
 
@@ -63,7 +63,7 @@ def activations(state: Readable) -> dict[int, int]:
 
 
 def is_approved(signed: ActivateRules, state: Readable, epoch: int, spec: Chainspec) -> bool:
-    """Whether a quorum of the validators of this epoch has signed."""
+    """Return whether a quorum of this epoch's validators has signed the activation of a rules version."""
     validators = validators_in_force(state, epoch)
     message = rules_message(spec.network_id, signed.version, signed.epoch)
     return approving_weight(signed.approvals, message, validators) >= validators.quorum
@@ -111,7 +111,7 @@ def require_known(version: int, height: int) -> None:
 
 
 def next_activation(state: Readable, present: int, signed: ActivateRules | None = None) -> tuple[int, int] | None:
-    """(version, epoch) of the next rules version above the ``present`` one; None where none is activated."""
+    """Return (version, first epoch) of the next activated rules version above ``present``, or None."""
     known = activations(state)
     if not Gate.ACTIVATION_BY_OPERATION.applies(present) and signed is not None:
         known.setdefault(signed.version, signed.epoch)
@@ -119,7 +119,7 @@ def next_activation(state: Readable, present: int, signed: ActivateRules | None 
 
 
 def newest_and_earliest(books: Books, place: BlockContext) -> tuple[int, int]:
-    """The newest version that is in force or activated, and the first epoch with which a later one could come."""
+    """Return the newest rules version in force or activated, and the earliest epoch for a later version."""
     known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
     newest = max([place.rules_version, *known])
     return newest, max(place.spec.epoch_of(place.height) + EPOCHS_AHEAD, known.get(newest, 0) + 1)
@@ -151,5 +151,5 @@ class ActivateRulesRule:
         self.apply(books, operation, place)
 
     def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
-        """Make the change that a quorum has approved."""
+        """Record the approved activation in the table RULES."""
         books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))

@@ -30,6 +30,6 @@ _LATER: Final = tuple(table for table in Table if table > Table.RULES)
 
 
 def securities_root(version: core.Version, *, later: Iterable[int] = _LATER) -> bytes:
-    """The RFC 9162 root (32 bytes) over the table roots of the securities tables, in order."""
+    """Return the Merkle root (RFC 9162, 32 bytes) over the roots of the securities tables, in order."""
     filled = [table for table in later if version.count(table)]
     return core.merkle_root([version.table_root(table) for table in (*SECURITIES_TABLES, *filled)])

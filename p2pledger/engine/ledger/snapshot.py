@@ -63,9 +63,9 @@ def _require_root(branch: core.Branch, root: bytes) -> None:
 
 
 def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
-    """Yield the chunks unchanged, and raise like ``import_chunks`` before the last is passed.
+    """Yield the chunks unchanged, keeping only their hashes to check them against the state root.
 
-    It keeps only hashes, not rows.
+    Raises PeerFault at an invalid chunk, or after the last chunk if the root differs.
     """
     with core.empty_state(KEY_WIDTHS).branch() as branch:
         for chunk in chunks:
@@ -75,7 +75,7 @@ def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
 
 
 class Importer:
-    """Takes the chunks of a stream in order, then ``finish``. After an error it is of no further use."""
+    """Builds a state from a snapshot: ``add`` each chunk in order, then call ``finish``. Discard it after an error."""
 
     __slots__ = ("_branch",)
 

@@ -139,7 +139,7 @@ class Table(IntEnum):
     NOTES = 61, 81
     OBLIGATIONS = 62, 81
     SHARED = 63, 81
-    """The table for all further features. Each uses its own values of ``PartRow.kind``."""
+    """The table shared by all features without a table of their own. Each uses its own values of ``PartRow.kind``."""
 
 
 KEY_WIDTHS: Final[Mapping[int, int]] = MappingProxyType({table: table.key_width for table in Table})
@@ -156,17 +156,20 @@ class AccountFlag(IntFlag):
     """Why a guard must check an account's movements (``market/move.py``). The bulk path skips flagged accounts."""
 
     ORDERED = 1
-    """a regulatory order covers it"""
+    """A regulatory order covers the account."""
     OMNIBUS = 2
-    """it holds for beneficiaries, whose shares the ledger records"""
+    """The account holds assets for beneficiaries, whose shares the ledger records."""
     TRUST_LIMITED = 4
     """The account has limited how much of some asset it accepts."""
     EXPELLED = 8
-    """its party is expelled. No guard checks this: it affects the account's signatures, and trades in its name"""
+    """The account's party is expelled.
+
+    No guard checks this flag. It affects the account's signatures, and trades in its name.
+    """
     INDEBTED = 16
     """The account is the debtor of an open obligation."""
     MERGING = 32
-    """it has just been given an owner, and some of its holdings do not count as the owner's yet"""
+    """The account was just given an owner, and some of its holdings do not count as the owner's yet."""
     PROGRAM = 64
     """The account belongs to a program."""
     POOL = 128
@@ -177,23 +180,23 @@ class AssetFlag(IntFlag):
     """Why guards must check an asset's movements. The bulk path itself checks only HOLDERS and PERMISSIONED."""
 
     ORDERED = 1
-    """a regulatory order covers it"""
+    """A regulatory order covers the asset."""
     INACTIVE = 2
-    """it has reference data, and is not active"""
+    """The asset has reference data, and its status there is not active."""
     HOLDERS = 4
     """The asset has rules about who may hold it, and counters of its holders."""
     PERMISSIONED = 8
-    """permissions of the ledger name it, its register or its class"""
+    """A permission on the ledger names the asset, its register or its class."""
     UNAPPROVED = 16
-    """money that the policy of its currency does not allow"""
+    """The asset is money that the policy for its currency does not allow."""
     QUARANTINED = 32
-    """money of a bank that has failed"""
+    """The asset is money issued by a bank that has failed."""
     RECORDED = 64
-    """a record date has ended, and not all of its holders are recorded yet"""
+    """A record date of the asset has ended, and not all of its holders are recorded yet."""
     CLAIMS = 128
-    """some of its trades may give rise to market claims.
+    """Some trades in the asset may give rise to market claims.
 
-    No guard checks this; bulk settlement still handles its other trades
+    No guard checks this flag, and bulk settlement still handles the asset's other trades.
     """
     MATURED = 256
     """The record date of the asset's redemption, or its merger, has passed: no units enter or leave its register."""
@@ -234,7 +237,7 @@ def validators_key(epoch: int) -> bytes:
 
 
 def replay_key(valid_until: int, transaction_id: bytes) -> bytes:
-    """Rows sort by the height after which they may be forgotten."""
+    """Return a transaction's key in REPLAY. The keys sort by the height after which their rows may be deleted."""
     return valid_until.to_bytes(8, "big") + transaction_id
 
 
@@ -252,17 +255,17 @@ def evidence_key(key: bytes, epoch: int) -> bytes:
 
 
 def register_of(asset: bytes) -> bytes:
-    """The 4 bytes of the register that keeps an asset."""
+    """Return the 4-byte code of the register that keeps an asset."""
     return asset[12:]
 
 
 def instrument_of(asset: bytes) -> bytes:
-    """The 12 bytes of an asset's instrument, which may stand in many registers."""
+    """Return the 12-byte code of an asset's instrument. One instrument may be kept in several registers."""
     return asset[:12]
 
 
 def asset_of(key: bytes) -> bytes:
-    """The asset in a key of HOLDINGS or LOCKS."""
+    """Return the asset id in a key of the table HOLDINGS or LOCKS."""
     return key[:16]
 
 
@@ -324,7 +327,7 @@ class TableRow(Formed):
         return {"encode": write, "decode": staticmethod(decode)}
 
     def encode(self) -> bytes:
-        """The row as it is stored."""
+        """Return the row's bytes as they are stored."""
         raise NotImplementedError
 
     @classmethod
@@ -358,7 +361,7 @@ class PartRow(TableRow):
 
     @classmethod
     def key(cls, *identifiers: bytes) -> bytes:
-        """The key of the row that these identifiers name, at most 80 bytes together."""
+        """Return the key of the row with these identifiers, which may have at most 80 bytes together."""
         named = cls.prefix(*identifiers)
         assert len(named) <= PART_KEY_WIDTH, f"a key of {cls.__name__} is too long"
         return named.ljust(PART_KEY_WIDTH, b"\0")
@@ -366,7 +369,7 @@ class PartRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class ParameterRow(TableRow):
-    """PARAMETERS: one constant of the network."""
+    """A row of PARAMETERS: the value of one network parameter."""
 
     table: ClassVar[Table] = Table.PARAMETERS
 
@@ -375,7 +378,7 @@ class ParameterRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """ACCOUNTS: ``flags`` are those of ``AccountFlag``; ``policy`` says which keys act for it."""
+    """A row of ACCOUNTS: an account's signing ``policy``, and its ``AccountFlag`` bits in ``flags``."""
 
     table: ClassVar[Table] = Table.ACCOUNTS
 
@@ -393,7 +396,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Asset:
-    """ASSETS: ``issued`` and ``redeemed`` only grow; their difference is in circulation.
+    """A row of ASSETS. ``issued`` and ``redeemed`` only grow, and their difference is the amount in circulation.
 
     Amounts are in the smallest unit, which is 10^-``decimals`` of a whole unit. ``flags`` are those of ``AssetFlag``.
     """
@@ -429,7 +432,7 @@ class Asset:
 
 @dataclass(frozen=True, slots=True)
 class Holding(TableRow):
-    """HOLDINGS: one account's balance of one asset. Free and locked together stay below 2^64.
+    """A row of HOLDINGS: one account's balance of one asset. Free and locked together stay below 2^64.
 
     ``locked`` is all that is encumbered: the sum of the account's rows for the asset in LOCKS and in ENCUMBRANCES. A
     row of zeros is not kept.
@@ -451,7 +454,7 @@ class Holding(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Lock(TableRow):
-    """LOCKS: the part of a holding that one controller may release. A row of zero is not kept."""
+    """A row of LOCKS: the part of a holding that one controller may release. A row of zero is not kept."""
 
     table: ClassVar[Table] = Table.LOCKS
 
@@ -463,7 +466,7 @@ class Lock(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Register(TableRow):
-    """REGISTERS: a register's title, and its depository, which must sign for every asset that enters it."""
+    """A row of REGISTERS: a register's title, and its depository, which must sign for every asset that enters it."""
 
     table: ClassVar[Table] = Table.REGISTERS
 
@@ -473,7 +476,7 @@ class Register(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Party(TableRow):
-    """PARTIES: the name and roles of a registered account.
+    """A row of PARTIES: the name and roles of a registered account.
 
     ``lei`` (ISO 17442) and ``country`` (ISO 3166, two letters) are empty, and ``sponsor`` is ``NOBODY``, for the
     members of the genesis, whom nobody registered.
@@ -491,7 +494,7 @@ class Party(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Flow(TableRow):
-    """FLOWS: the units of an asset that have arrived from other registers, and departed to them. Both only grow."""
+    """A row of FLOWS: running totals of an asset's units that have arrived from and departed to other registers."""
 
     table: ClassVar[Table] = Table.FLOWS
 
@@ -504,7 +507,7 @@ class Flow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class ValidatorsRow(TableRow):
-    """VALIDATORS: the seats of one epoch, sorted by key."""
+    """A row of VALIDATORS: the validators of one epoch, sorted by key."""
 
     table: ClassVar[Table] = Table.VALIDATORS
 
@@ -516,7 +519,7 @@ class ValidatorsRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class ReplayRow:
-    """REPLAY: the height and the receipt of a transaction that was authorised and executed.
+    """A row of REPLAY: the height and the receipt of a transaction that was authorised and executed.
 
     ``rule`` names the market rule that refused it, if any; such a row has version 2, others version 1. A row with the
     ``runs`` of programs has version 3.
@@ -548,7 +551,7 @@ class ReplayRow:
 
 @dataclass(frozen=True, slots=True)
 class Native(TableRow):
-    """NATIVE: the native money of an account that is not staked. A row of zero is not kept."""
+    """A row of NATIVE: an account's native money that is not staked. A row of zero is not kept."""
 
     table: ClassVar[Table] = Table.NATIVE
 
@@ -560,7 +563,7 @@ class Native(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Stake(TableRow):
-    """STAKES: native money that ``account`` has staked on ``key`` at height ``since_height``.
+    """A row of STAKES: native money that ``account`` has staked on ``key`` at height ``since_height``.
 
     Under pos the key produces blocks with it, and each of them resets ``since_height`` to its own height; under dpos
     the key is the delegate for whom it votes. Transfers, locks and restrictions of other assets never affect a stake.
@@ -579,7 +582,7 @@ class Stake(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Staked(TableRow):
-    """STAKED: the sum over the stakes behind one key, and their number. A row of zeros is not kept."""
+    """A row of STAKED: the total amount and the number of the stakes on one key. A row of zeros is not kept."""
 
     table: ClassVar[Table] = Table.STAKED
 
@@ -593,7 +596,7 @@ class Staked(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Issued(TableRow):
-    """ENGINE, row 0: all native money ever issued. It always equals the free plus the staked money."""
+    """Row 0 of ENGINE: all native money ever issued. It always equals the free plus the staked money."""
 
     table: ClassVar[Table] = Table.ENGINE
 
@@ -605,7 +608,7 @@ class Issued(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class EvidenceRow(TableRow):
-    """EVIDENCE: at which height a key was reported, for which kind of contradiction, in which view or slot."""
+    """A row of EVIDENCE: the height at which a key was reported, the kind of equivocation, and its view or slot."""
 
     table: ClassVar[Table] = Table.EVIDENCE
 
@@ -616,7 +619,7 @@ class EvidenceRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class FinalityRow(TableRow):
-    """FINALITY: the confirmation depth that an asset's holders require before they rely on a block."""
+    """A row of FINALITY: the confirmation depth that an asset's holders require before they rely on a block."""
 
     table: ClassVar[Table] = Table.FINALITY
 

@@ -144,7 +144,7 @@ class Entry:
     key: bytes = b""
     is_tried: bool = False
     places: set[tuple[int, int]] = field(default_factory=set)
-    """(bucket, place) in *new*."""
+    """The endpoint's positions in the table *new*, as (bucket, index in the bucket)."""
 
     def is_worthless(self, now_ms: int) -> bool:
         if 0 <= now_ms - self.called_ms < _MINUTE_MS and self.called_ms:

@@ -92,7 +92,7 @@ class Talk(Protocol):
         ...
 
     def believed_height(self) -> int:
-        """The greatest final height that is credible."""
+        """Return the greatest final height that peers have credibly claimed."""
         ...
 
     def ask(self) -> None:
@@ -104,7 +104,7 @@ class Talk(Protocol):
         ...
 
     def lost(self, key: bytes) -> None:
-        """The session with this node has ended."""
+        """Handle the end of the session with the node that has this key."""
         ...
 
     @property

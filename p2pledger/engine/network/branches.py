@@ -53,7 +53,7 @@ class Branches:
         return min((download.due_ms for download in self._downloads.values()), default=None)
 
     def want(self, key: bytes, block_id: bytes, now_ms: int) -> bytes | None:
-        """Want a branch from this peer. Return the block to request, unless a download from that peer is running."""
+        """Start or queue a branch download from a peer. Return the block id to request now, or None if it is queued."""
         download = self._downloads.get(key)
         if download is not None:
             if block_id != download.wanted:
@@ -69,7 +69,7 @@ class Branches:
         return block_id
 
     def lost(self, key: bytes) -> None:
-        """The session with this peer has ended."""
+        """Forget a peer's downloads, because its session has ended."""
         self._asked.pop(key, None)
         self._downloads.pop(key, None)
         self._overdue.pop(key, None)

@@ -155,7 +155,7 @@ class Discovery:
             self._ban(known.endpoint, now_ms)
 
     def asked(self, key: bytes, port: int, now_ms: int) -> Addresses | None:
-        """Answer a neighbour's request for addresses, and note its port. Return None if it has just asked."""
+        """Answer a neighbour's request for addresses, and note its port. Return None if it asks too often."""
         known = self._sessions.get(key)
         if known is None or (known.answered_ms is not None and now_ms - known.answered_ms < _ANSWER_EVERY_MS):
             return None
@@ -317,5 +317,5 @@ class Discovery:
 
 
 def _is_near(one: Endpoint | None, other: Endpoint) -> bool:
-    """Return whether both are in the same network group of the internet. Groups do not apply to private networks."""
+    """Return whether two endpoints are in the same network group of the internet. Private networks have no groups."""
     return one is not None and one.group == other.group and one.reach == other.reach == 2

@@ -62,7 +62,10 @@ _MAX_DIRECT_BYTES: Final = 262_144
 That saves a message delay.
 """
 _MAX_DIRECT_FACTOR: Final = 3
-"""Batches also go whole up to this multiple of all makers' pending batches, since the makers then share the load."""
+"""Batches are also sent whole while their copies total at most this multiple of all makers' pending batches.
+
+In that case the makers already share the load between their uplinks.
+"""
 _COPIES_BYTES: Final = 262_144
 """The total size of all copies of one piece: 21 ms at 100 Mbit/s.
 
@@ -129,7 +132,10 @@ _Whole = BatchMessage | BatchForLeader
 
 @dataclass(slots=True)
 class _Queue:
-    """One maker's batches by digest, in their order. The first is incomplete."""
+    """One maker's undelivered batches by digest, in sending order.
+
+    The first one is incomplete, and holds up the rest.
+    """
 
     batches: dict[bytes, _Assembly | _Whole] = field(default_factory=dict)
     size_bytes: int = 0

@@ -109,7 +109,7 @@ class RulesRead(Event):
 
 @dataclass(frozen=True, slots=True)
 class IndexListens(Event):
-    """The index of this node answers on this port; 0: it is starting."""
+    """The node's history index listens on ``port``. A port of 0 means that the index is still starting."""
 
     port: int
 

@@ -40,14 +40,14 @@ class _Wanted:
     round: int = 0
     """The number of times that all peers were asked without success."""
     rested: int = 0
-    """The attempt before which the last pause was made."""
+    """The number of the attempt before which the fetcher last paused for this item."""
 
 
 class Fetcher:
     """The wanted items of one kind. It does no I/O: it returns the requests for the peer to send."""
 
     def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
-        """An item is dropped if all peers have failed to send it and ``is_needed`` returns false."""
+        """Create a fetcher. It drops an item once all peers have failed to send it and ``is_needed`` returns False."""
         self._is_needed = is_needed
         self._wanted: dict[bytes, _Wanted] = {}
         self.given_up = 0
@@ -95,7 +95,7 @@ class Fetcher:
                 wanted.due_ms = 0
 
     def lost(self, peer: bytes) -> None:
-        """The session with this peer has ended."""
+        """Handle the end of a peer's session: the items requested from it become due for another peer at once."""
         for wanted in self._wanted.values():
             if wanted.asked == peer:
                 wanted.due_ms = 0

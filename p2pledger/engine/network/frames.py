@@ -15,7 +15,7 @@ __all__ = ["HANDSHAKE_LIMIT_BYTES", "HEADER_BYTES", "MESSAGE_LIMIT_BYTES", "Fram
 
 HEADER_BYTES: Final = 4
 HANDSHAKE_LIMIT_BYTES: Final = 4_096
-"""Largest payload before the end of the handshake."""
+"""The largest frame payload that is accepted before the handshake has ended."""
 MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
 """The largest payload after the handshake."""
 

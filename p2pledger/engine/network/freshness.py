@@ -40,7 +40,7 @@ from p2pledger.primitives.errors import PeerFault
 MAX_AGE_MS: Final = 5_000
 """The greatest age of a quorum's confirmation with which a node is current."""
 KEEP_MS: Final = 30_000
-"""Time after a read for which the confirmation is renewed, so that the next read need not wait."""
+"""How long after a read the node keeps confirming that it is up to date, so that the next read need not wait."""
 PROBING_WIRE_VERSION: Final = 2
 _RENEW_MS: Final = 2_000
 """The age at which a confirmation is renewed."""
@@ -49,10 +49,10 @@ _MAX_RETRY_MS: Final = 1_000
 _MAX_HOPS: Final = 16
 _RECENT_BLOCKS: Final = 64
 _STATUS_REQUESTS: Final = 2**62
-"""Added to the time of a probe, to give the request number of a query ``status``."""
+"""The offset added to a probe's time to form the request number of the ``status`` query that replaces the probe."""
 
 _Claim = tuple[int, dict[bytes, int]]
-"""A height, and for each of some witnesses a time at which it knew no greater height."""
+"""A height, and by witness key a time at which that witness knew of no greater height."""
 
 
 class Freshness:
@@ -63,7 +63,7 @@ class Freshness:
         self._own_key = host.node.keypair.public_key
         self._has_seats = host.genesis.engine in ("simplex", "poa")
         self.confirmed_ms: float = -inf
-        """The newest time as of which a quorum has confirmed this node."""
+        """The latest time as of which a quorum has confirmed that this node's final height is up to date."""
         self.unopposed_ms: float = -inf
         """The newest time as of which the witnesses that have not confirmed this node are too few for a quorum.
 
@@ -71,9 +71,9 @@ class Freshness:
         """
         self.due_ms: int | None = None
         self._levels: dict[bytes, int] = {}
-        """By witness, the newest time as of which it has confirmed this node."""
+        """For each witness key, the latest time as of which that witness has confirmed this node's final height."""
         self._claims: dict[bytes, list[_Claim]] = {}
-        """By sender, its oldest and its newest claim above the final height."""
+        """For each sender, the oldest and the newest of its claims whose heights this node has not reached yet."""
         self._wanted_until_ms: float = -inf
         self._probed_ms: float = -inf
         self._trying_since_ms = 0
@@ -220,7 +220,10 @@ class Freshness:
         self._note(session.key, message.height, times | {session.key: message.sent_ms})
 
     def takes(self, session: PeerSession, answer: Answer) -> bool:
-        """Return whether this answers a query ``status`` that stood in for a probe, and count it if so."""
+        """Return whether this answers a ``status`` query sent in place of a probe.
+
+        If so, count it as a confirmation.
+        """
         if answer.request < _STATUS_REQUESTS:
             return False
         match answer.code, answer.result:
@@ -262,7 +265,7 @@ def _merge(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:
 
 
 def _time_of(times: Mapping[bytes, int], weights: Mapping[bytes, int], needed: int) -> float:
-    """Return the newest time that witnesses of the needed weight have all reached."""
+    """Return the latest time such that the witnesses with that time or a later one have the ``needed`` weight."""
     for key in sorted(times, key=times.__getitem__, reverse=True):
         needed -= weights.get(key, 0)
         if needed <= 0:

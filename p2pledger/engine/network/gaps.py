@@ -33,7 +33,7 @@ _LOOKS_TO_STOP: Final = 8
 _LOOKS_TO_REPEAT: Final = 60
 """The checks after which a node that keeps running repeats the warning."""
 _STORAGE: Final = 1
-"""The request number of the query ``storage``. That of ``turns`` is the epoch, which is 2 or more."""
+"""The request number of ``storage`` queries. A ``turns`` query uses its epoch as the number, which is at least 2."""
 
 
 class Gaps:
@@ -45,7 +45,7 @@ class Gaps:
         self._height = 0
         self._hopeless = 0
         self._asked_for_turns: set[tuple[int, int]] = set()
-        """(session, epoch) of the requests for the missing validator-set proof."""
+        """The requests already sent for the missing validator-set proof, as (session number, epoch)."""
 
     def look(self) -> None:
         host = self._host
@@ -84,7 +84,10 @@ class Gaps:
             self._host.send(session, query)
 
     def _ask_for_turns(self) -> bool:
-        """Ask each session once for a validator-set proof. Return whether one was left to ask."""
+        """Request the next missing validator-set proof from a peer that was not asked yet.
+
+        Return whether one was asked.
+        """
         epoch = self._node.retention.proved_epoch + 1
         if epoch > self._node.final_block.header.epoch:
             return False

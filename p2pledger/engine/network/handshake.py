@@ -312,5 +312,5 @@ class Handshake:
 
     @staticmethod
     def refusal(fault: PeerFault) -> bytes:
-        """The frame that tells the other end why it is refused."""
+        """Return the handshake message that tells the other end why it is refused."""
         return Refuse(fault.code, fault.what).encode()

@@ -24,13 +24,16 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import verify
 
 LAST_VOTE: Final = "last_vote"
-"""The query. It has no arguments: a node is told only of its own votes."""
+"""The name of the query for a validator's last vote. It has no arguments: a node may ask only for its own votes."""
 REQUEST: Final = 0
 """The query's request number, which ``gaps.py`` does not use."""
 LATER_VOTE_KNOWN: Final = "later_vote_known"
 _WAIT_AFTER_QUORUM_MS: Final = 300
 _WAIT_AFTER_ANY_MS: Final = 3_000
-"""The wait after any first answer. Votes may be relayed, so the node need not have sessions with a quorum."""
+"""How long a starting validator withholds its votes after the first answer, if no quorum answers.
+
+Votes may be relayed, so the node need not have sessions with a quorum.
+"""
 _MAX_REMEMBERED: Final = 2_048
 _MAX_VOTES: Final = 8
 
@@ -66,7 +69,7 @@ class LastVotes:
         return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))
 
     def _votes_of(self, session: PeerSession) -> list[Vote]:
-        """The newest known votes of a session's key. The asker checks the signatures."""
+        """Return the newest known votes of a session's validator. They are unverified; the requester checks them."""
         votes = [vote for vote in (session.last_vote, self._departed.get(session.key)) if vote is not None]
         validators = self._node.validators
         signer = validators.signer_of(session.key)

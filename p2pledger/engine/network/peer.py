@@ -144,14 +144,14 @@ from p2pledger.primitives.responses.releases import RELEASE
 __all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
-"""The value that the server passes as ``Node.inline_us``."""
+"""The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
 _TOLD_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
-"""Messages that change only the node, which tracks its own changes."""
+"""The message types that change only the ``Node``. They do not set ``has_news``, since the node has its own flag."""
 _SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
-"""Messages that are relayed where not every two nodes have a session. Announced blocks spread by themselves."""
+"""The message types that are relayed when the network is not a full mesh. Announced blocks need no relay."""
 _SOMEBODY: Final = bytes(32)
 """The placeholder for the sender of a relayed payload. A relaying node vouches only for the encoding."""
 _RELAYED: Final = 0
@@ -159,7 +159,7 @@ _RELAYED: Final = 0
 _REPEATS: Final = 255
 """The number of topics for retransmissions. A repeat must be a new payload, or relays would drop it as a duplicate."""
 _MOST_TOLD: Final = 1_024
-"""The most payloads that are remembered as sent from this node."""
+"""The maximum number of this node's own relayed payloads that are remembered, to recognise repeats."""
 
 
 class Peer:
@@ -184,7 +184,9 @@ class Peer:
         serves_parties: bool = False,
         application: Application[Any] | None = None,
     ) -> None:
-        """Raises NodeStopped if the stored chain cannot be replayed. ``quorum`` and ``faults`` are for tests only.
+        """Create a node with its networking. Raises NodeStopped if the stored chain cannot be replayed.
+
+        ``quorum`` and ``faults`` are for tests only.
 
         ``degree`` is the number of neighbours that messages are pushed to for relaying; 0 means a full mesh.
         ``discovery`` finds peers to dial; without it the shell does. ``traces`` emits marks for batches and blocks
@@ -235,7 +237,7 @@ class Peer:
         self._trials: list[tuple[PeerSession, Query, Finish]] = []
         """The queries that run ledger programs. Only one runs at a time, so that the other workers serve consensus."""
         self.has_news = False
-        """Whether an event since the last ``look_around`` may have changed more than the node."""
+        """Whether an event since the last ``look_around`` may have changed this peer's state outside its ``Node``."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
         self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
         self._dispersal = Dispersal(self, self._take_batch, is_enabled=self._routes is not None and not degree)
@@ -262,7 +264,7 @@ class Peer:
         return self.node.at_rest
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
-        """See ``Node.skip_time``."""
+        """Run the scheduled tasks of a period that the clock has jumped over, each at its due time."""
         self.node.skip_time(start_ms, end_ms)
 
     @property

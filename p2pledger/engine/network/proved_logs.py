@@ -27,10 +27,10 @@ from p2pledger.primitives.responses.queries import LogAnswer
 LOG: Final = "log"
 _MAX_BLOCKS: Final = 64
 _MAX_READ_BYTES: Final = 1_048_576
-"""The limits of one page, in blocks and in bytes of batches. They are small because the main loop reads the page."""
+"""The most bytes of batches that are read for one page. The limit is small because the main loop reads the page."""
 _PAGE_BYTES: Final = 524_288
 _BYTES_A_US: Final = 8
-"""The speed of decoding a block of small entries."""
+"""The bytes of small entries that are decoded per microsecond, for estimating an answer's cost."""
 
 
 class _Stored(NamedTuple):

@@ -120,12 +120,12 @@ class NodeStatus:
         )
 
     def values(self) -> tuple[Value, ...]:
-        """The result of the query ``status``."""
+        """Return the status as the values of the answer to the query ``status``."""
         return self.answer().values()
 
 
 def is_check(payload: bytes) -> bool:
-    """Whether a frame begins like a call of pre-trade checks. The frame is neither decoded nor validated."""
+    """Return whether a frame starts like a pre-trade check request. The frame is neither decoded nor validated."""
     return _CHECK_START.match(payload) is not None
 
 
@@ -259,12 +259,12 @@ def effort_of(query: Query, node: Node) -> Effort:
 
 
 def runs_programs(query: Query, node: Node) -> bool:
-    """Whether the answer may run code that a client has chosen."""
+    """Return whether answering this query may run a ledger program that the client has chosen."""
     return effort_of(query, node) is Effort.TRIAL
 
 
 def _row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
-    """A row of the newest *certified* state: with the header that carries its root, and the header's finalisation."""
+    """Answer the query ``row`` from the newest certified state, with a proof, the header and its finalisation."""
     table, key = _place(fields, reader)
     version, height, finalisation = _certified(node)
     value, proof = version.get(table, key), prove(version, table, key)
@@ -413,7 +413,7 @@ _KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Repl
     "storage": (0, storage_told),
     "turns": (2, turns_told),
 }
-"""kind -> (number of arguments, the function)."""
+"""For each kind of query, the number of its arguments and the function that answers it."""
 
 NODE_KINDS: Final = ("status", "current", *_KINDS, *_HEAVY)
 """The queries that every node answers, whatever its application."""

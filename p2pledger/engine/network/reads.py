@@ -46,9 +46,9 @@ def _unchanged(answer: Answer) -> Answer:
 
 
 class Reads:
-    """The queries that wait for a confirmation.
+    """Holds queries until a quorum confirms that the node is up to date.
 
-    ``respond`` answers one from the final state, and ``refuse`` sends a given answer.
+    ``respond`` answers a query from the final state, and ``refuse`` sends a given answer.
     """
 
     def __init__(

@@ -52,7 +52,7 @@ _ROUND_TRIP_MS: Final = (
 
 
 def one_way_ms(one: str, other: str) -> float | None:
-    """Half a round trip between two regions, in either order; None if one of them is not in the table."""
+    """Return the one-way latency between two regions, as half their round trip; None if one is not in the table."""
     places = {name: place for place, name in enumerate(REGIONS)}
     if one not in places or other not in places:
         return None

@@ -153,7 +153,7 @@ class _Coming:
     due_ms: int
     pieces: dict[int, Piece] = field(default_factory=dict)
     waiting: list[bytes] = field(default_factory=list)
-    """Neighbours that asked for it: they get each piece as it comes."""
+    """The neighbours that have requested this payload. Each piece is forwarded to them as it arrives."""
 
 
 @dataclass(slots=True)
@@ -504,7 +504,7 @@ class Relay:
 
     @property
     def is_restless(self) -> bool:
-        """Whether a heartbeat would do anything."""
+        """Whether the next heartbeat has work: payloads to request or announce, or too few neighbours in the mesh."""
         short = self._relays and len(self._linked()) < min(self._degree, len(self.neighbours))
         return bool(self._wanted) or any(self._fresh) or short
 
@@ -567,7 +567,7 @@ class Relay:
                 self._unlink(key, self.neighbours[key])
 
     def _own_calls_lacking(self, linked: list[bytes]) -> list[bytes]:
-        """Return the outbound neighbours to link, so that a third of ``degree`` are chosen by this node."""
+        """Return the outbound neighbours to add to the mesh, so that a third of ``degree`` are outbound."""
         lacking = self._degree // 3 - sum(self.neighbours[key].is_dialled for key in linked)
         if lacking <= 0:
             return []

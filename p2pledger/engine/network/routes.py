@@ -36,12 +36,12 @@ COLLECTING_WIRE_VERSION: Final = 2
 NEAR_MS: Final = 5
 """The longest round trip to a peer that is near."""
 _PINGS: Final = 8
-"""Pings in one probe. A busy node answers late, so the first quick answer decides."""
+"""The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
 _PROBE_VIEWS: Final = 64
-"""Views between two probes of a peer that seemed to be far."""
+"""The number of views after which the distance to a peer that seemed far is measured again."""
 _MAX_LEADERS: Final = 8
 _FORWARDED_BYTES: Final = 4 * 1_048_576
-"""Bytes that a leader sends for one block if all validators use their whole allowance."""
+"""The bytes of batches that a leader forwards for one block, if every validator sends it the maximum allowed."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
 _MAX_TO_FORWARD: Final = 4_096
 
@@ -50,19 +50,25 @@ class Routing(StrEnum):
     """Where a node sends its votes."""
 
     ALL_TO_ALL = "all-to-all"
-    """For few validators that are far apart."""
+    """Every vote goes to every validator. This suits a few validators that are far apart."""
     COLLECTED = "collected"
-    """For few validators that are near each other.
+    """Votes go to a leader, and each block is final before the next is proposed.
 
-    CPU time sets the latency, so they finish one block before the next.
+    This suits a few validators that are near each other, where CPU time sets the latency.
     """
     OVERLAPPING = "overlapping"
-    """For many validators. A block is proposed while its parent is being finalised, and both share their messages."""
+    """Votes go to a leader, and a block is proposed while its parent is being finalised.
+
+    The two blocks share their messages, which suits many validators.
+    """
 
 
 @dataclass(slots=True)
 class _OwnBatch:
-    """A batch that was sent only to leaders. ``view`` is the last such leader's. At ``due_ms`` it is sent to all."""
+    """A batch of this node that was sent only to leaders.
+
+    ``view`` is the view of the last leader that got it. At ``due_ms`` it is sent to all nodes.
+    """
 
     size_bytes: int
     view: int = -1
@@ -82,7 +88,7 @@ class Routes:
         """The engine that was given the current collectors; None after the sessions have changed."""
         self._probe_view = 0
         self._allowance_bytes = 0
-        """The bytes of own batches that may be on their way through leaders."""
+        """The most bytes of this node's batches that may be in transit through leaders at one time."""
         self._own: dict[bytes, _OwnBatch] = {}
         self._to_forward: dict[bytes, None] = {}
         self.due_ms: int | None = None
@@ -162,13 +168,13 @@ class Routes:
         return True
 
     def expect(self, digest: bytes) -> None:
-        """Note a batch that the other nodes do not have, unless this node forwards it."""
+        """Note that a batch was sent to this node alone, which must forward it when it proposes the batch."""
         if len(self._to_forward) >= _MAX_TO_FORWARD:
             del self._to_forward[next(iter(self._to_forward))]
         self._to_forward[digest] = None
 
     def forward(self, block: Block) -> None:
-        """Send the batches of a proposal that came to this node only."""
+        """Broadcast the batches of a proposed block that their makers sent to this node alone."""
         host = self._host
         for digest in block.digests:
             held = self._node.pool.open.get(digest)

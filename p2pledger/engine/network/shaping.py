@@ -56,9 +56,10 @@ class Chance(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LinkShape:
-    """One direction between two nodes. ``bytes_per_s`` belongs to this link alone; 0 means without a bound.
+    """The properties of a link in one direction between two nodes.
 
-    ``loss`` is the share of packets, ``window`` whether the congestion window is modelled.
+    ``bytes_per_s`` limits this link alone; 0 means unlimited. ``loss`` is the fraction of packets that are lost, and
+    ``window`` says whether the congestion window is modelled.
     """
 
     latency_us: int = 0
@@ -97,7 +98,7 @@ class Uplink:
     """When the line becomes free, in nanoseconds, so that the rounding of many small frames does not add up."""
 
     def takes_us(self, size_bytes: int) -> int:
-        """How long the line is busy with so many bytes."""
+        """Return the microseconds that the uplink needs to send this many bytes."""
         return size_bytes * 1_000_000 // self.bytes_per_s if self.bytes_per_s else 0
 
     def send(self, now_us: int, size_bytes: int) -> int:
@@ -127,7 +128,7 @@ class Link:
     _threshold_bytes: int = _LARGEST_WINDOW_BYTES
     """The slow-start threshold. Below it the window doubles each round trip; above it, it grows by one packet."""
     _unconfirmed: deque[tuple[int, int, bool]] = field(default_factory=deque)
-    """(when it is acknowledged, bytes, whether the window was in use), in order"""
+    """The unacknowledged data in sending order, as (time of acknowledgement, bytes, whether the window was in use)."""
     _unconfirmed_bytes: int = 0
 
     def __post_init__(self) -> None:

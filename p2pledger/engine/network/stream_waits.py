@@ -36,7 +36,7 @@ class _Waiting:
 
 
 class StreamWaits:
-    """Passes each query on to ``reads``, which answers it with the node's mark."""
+    """Holds ``recent`` queries until their streams have entries, then passes them to ``reads`` to be answered."""
 
     def __init__(self, host: Host, freshness: Freshness, reads: Reads) -> None:
         self._host, self._freshness, self._reads = host, freshness, reads

@@ -31,19 +31,19 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["FAR_BEHIND", "PIECE_BYTES", "SYNC_BLOCKS", "Sync", "credible_height", "require_linked"]
 
 SYNC_BLOCKS: Final = 256
-"""Most blocks in one piece."""
+"""The maximum number of blocks in one answer to a sync request."""
 PIECE_BYTES: Final = 768 * 1024
-"""Most bytes of blocks in one piece, so that it fits a message."""
+"""The maximum bytes of blocks in one answer to a sync request, so that it fits a message."""
 FAR_BEHIND: Final = 64
 """The lag in blocks beyond which the chain is synced upwards in pieces, rather than fetched from the tip down."""
 _PATIENCE_MS: Final = 2_000
 """The time within which an answer must arrive, or advance the node."""
 _RETRY_MS: Final = 30_000
-"""Longest time until a silent peer is believed again."""
+"""The longest time for which a silent peer's claimed height is ignored."""
 
 
 def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession], *, is_relaying: bool) -> int:
-    """The greatest final height that more than f of the validators, by weight, claim to have reached.
+    """Return the greatest final height that more than f of the validators, by weight, claim to have reached.
 
     Without sessions to all validators (``is_relaying``), only the neighbours count. Their claims must be proved anyway.
     """
@@ -84,7 +84,10 @@ class Sync:
     _brought_news: bool = False
     """Whether the last piece was long enough to ask its sender again. Chain family only."""
     _connects: bool = True
-    """Whether the last piece extends a known block. A rival chain's piece does not, however ours grows meanwhile."""
+    """Whether the last piece extends a known block.
+
+    If not, it may be of a rival chain, and our growth is not due to it.
+    """
     _asked_height: int = 0
     _silent: dict[bytes, int] = field(default_factory=dict)
     """The heights that peers had claimed before they failed to send a piece or its batches. (Chain family.)"""
@@ -96,7 +99,7 @@ class Sync:
         return self._peer is not None
 
     def forget(self, key: bytes) -> None:
-        """The session with this peer has ended."""
+        """Forget a peer whose session has ended, and expire any request to it."""
         self._silent.pop(key, None)
         if self._peer == key:
             self.due_ms = 0

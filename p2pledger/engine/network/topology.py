@@ -130,7 +130,7 @@ class Topology:
         return shape
 
     def uplink(self, node: str) -> int:
-        """Bytes a second that a node can send, to all others together; 0 without a bound."""
+        """Return the bytes per second that a node can send to all others together; 0 if unlimited."""
         region = self._regions_of.get(node)
         own = None if region is None else region.uplink_bytes_per_s
         return self.uplink_bytes_per_s if own is None else own

@@ -4,7 +4,7 @@ A node under trace emits a ``Mark`` for each stage (``node/effects.py``), withou
 clock. The server writes a line for each, with the time at which it handled the mark, by a clock that all processes of
 one machine share (CLOCK_MONOTONIC, microseconds):
 
-    p2pledger.trace/1 NAME KEY                          the first line: whose it is
+    p2pledger.trace/1 KEY NAME                          the first line: whose it is
     time_us,stage,what,id,size_bytes,block              and so on
 
     made          this node made it, and sends it from now on
@@ -40,7 +40,7 @@ _COLUMNS: Final = "time_us,stage,what,id,size_bytes,block"
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """One row. ``stage`` is a ``Stage``, or ``first_byte`` or ``complete`` for the two ends of an arrival."""
+    """One line of a trace. ``stage`` is a ``Stage``, or ``first_byte`` or ``complete`` for a frame's arrival."""
 
     time_us: int
     stage: str
@@ -61,7 +61,7 @@ class Trace:
 
 
 def header_line(name: str, key: bytes) -> str:
-    """The first two lines of a file."""
+    """Return the two header lines of a trace file: the format with the node's key and name, and the column names."""
     return f"{TRACE_SCHEMA} {key.hex()} {name}\n{_COLUMNS}\n"
 
 

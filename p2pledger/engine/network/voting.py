@@ -46,7 +46,7 @@ from p2pledger.primitives.faults import Faults
 __all__ = ["VotingTalk"]
 
 _CERTIFICATES_COST: Final = 64
-"""The rate-limit cost of an answer with certificates, in items."""
+"""The number of rate-limit tokens that a peer's request for certificates costs."""
 
 
 class VotingTalk(Talk):

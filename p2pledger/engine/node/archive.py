@@ -29,7 +29,7 @@ def if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
 
 
 def has_batch(archive: Archive, digest: bytes) -> bool:
-    """Whether a batch is stored, damaged or not."""
+    """Return whether a batch is stored, even if it is damaged."""
     try:
         return archive.batch(digest) is not None
     except Damaged:
@@ -37,7 +37,10 @@ def has_batch(archive: Archive, digest: bytes) -> bool:
 
 
 class Archive(Protocol):
-    """Reads of durable records. Absence is None. ``batch``, ``final_block`` and ``receipts`` may raise ``Damaged``."""
+    """Read access to a node's stored records. Each method returns None for a missing record.
+
+    ``batch``, ``final_block`` and ``receipts`` may raise ``Damaged``.
+    """
 
     def batch(self, digest: bytes) -> bytes | None:
         """Return a signed batch."""

@@ -45,7 +45,7 @@ class Attester:
         self._attested_count = self._attested_ms = 0
 
     def finalised(self, entry: Entry, now_ms: int, offset_ms: int = 0) -> Candidate | None:
-        """Measures a block that is final and executed. Returns an attestation if one is due.
+        """Measure the latency of a final, executed block. Return an attestation transaction if one is due.
 
         ``offset_ms`` is Unix time minus ``now_ms``.
         """

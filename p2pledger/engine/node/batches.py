@@ -86,14 +86,14 @@ class HeldBatch:
 
 @dataclass(frozen=True, slots=True)
 class BadBatch:
-    """Why a batch is refused whole."""
+    """The reason why a whole batch is rejected: a stable code and a message."""
 
     code: str
     sentence: str
 
 
 def likely_digest(data: bytes) -> bytes | None:
-    """The digest of a signed batch whose envelope is well-formed; None if it is certainly malformed.
+    """Return the digest of a signed batch without decoding it; None if its outer framing is malformed.
 
     This is enough to recognise a batch that is already held, but does not validate it. It hashes all of ``data``, so
     callers pass the result on.
@@ -157,13 +157,13 @@ def scan_batches(
     may_make: Callable[[bytes, int], bool],
     digests: Sequence[bytes | None] = (),
 ) -> list[core.Columns | BadBatch]:
-    """The first stage of ``check_batches``: everything but the signatures."""
+    """Check everything in these batches except their signatures. This is the first stage of ``check_batches``."""
     known = zip(datas, digests or [None] * len(datas), strict=True)
     return [_scanned(data, digest, network_id, parameters, may_make) for data, digest in known]
 
 
 def verify_batches(results: Sequence[core.Columns | BadBatch]) -> list[core.Columns | BadBatch]:
-    """The second stage of ``check_batches``: the signatures of the batches that passed the first."""
+    """Verify the signatures of the batches that passed ``scan_batches``, as the second stage of ``check_batches``."""
     verdicts = iter(core.verify_all([result for result in results if not isinstance(result, BadBatch)]))
     return [result if isinstance(result, BadBatch) else _judged(result, next(verdicts)) for result in results]
 
@@ -214,15 +214,15 @@ class BatchPool:
     _lanes: dict[bytes, int] = field(default_factory=dict)
     _recent_by_height: deque[tuple[int, tuple[bytes, ...]]] = field(default_factory=deque)
     later: set[bytes] = field(default_factory=set)
-    """The open batches with an operation that rules version 1 lacks."""
+    """The digests of the open batches that contain an operation added after rules version 1."""
     doubtful: set[bytes] = field(default_factory=set)
-    """The open batches that were ordered before, or may have been before this node's snapshot.
+    """The digests of open batches that a final block has ordered, or may have ordered before this node's snapshot.
 
-    The node does not propose them.
+    The node does not propose these batches.
     """
 
     def lane_bytes(self, maker: bytes) -> int:
-        """Bytes of this maker's batches that are held and not final."""
+        """Return the total size of this maker's batches that are held and not yet final."""
         return self._lanes.get(maker, 0)
 
     def has_room(self, maker: bytes, size_bytes: int, *, beyond_bytes: int = 0) -> bool:
@@ -244,7 +244,7 @@ class BatchPool:
             self.strangers_bytes += batch.size_bytes
 
     def data(self, digest: bytes) -> bytes | None:
-        """The signed bytes of an open or recently final batch."""
+        """Return the signed bytes of an open or recently final batch; None if it is not in memory."""
         held = self.open.get(digest)
         return held.data if held is not None else self.recent.get(digest)
 

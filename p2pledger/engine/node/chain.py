@@ -34,7 +34,7 @@ class Entry:
     """The height of the newest block on its chain that ran scheduled tasks; -1 if none above the start did."""
     seen_ms: int = 0
     executed_ms: int = 0
-    """When this node first saw the block (``seen_ms``), and when it finished executing it (``executed_ms``)."""
+    """When this node finished executing the block. ``seen_ms`` is when it first saw the block."""
     id: bytes = field(init=False)
     """The block's identifier, cached because tree walks read it at every step."""
     digests: frozenset[bytes] = field(init=False)
@@ -92,18 +92,18 @@ class Chain:
         return self._children.get(entry.id, ())
 
     def ancestry(self, entry: Entry) -> Iterator[Entry]:
-        """The entry and its ancestors above the root; it ends early where an ancestor is not known."""
+        """Yield the entry and its ancestors above the root, stopping early at an unknown ancestor."""
         current: Entry | None = entry
         while current is not None and current is not self.root:
             yield current
             current = self.parent(current)
 
     def orders(self, entry: Entry, digest: bytes) -> bool:
-        """Whether the entry or an ancestor above the root orders this batch."""
+        """Return whether the entry's block, or an ancestor above the root, includes this batch."""
         return any(digest in ancestor.digests for ancestor in self.ancestry(entry))
 
     def ordered(self, entry: Entry) -> set[bytes]:
-        """All batches that the entry or an ancestor above the root orders. Not to be changed by the caller."""
+        """Return the digests of the batches in the entry and its ancestors above the root. Do not modify the set."""
         if self._ordered is None or self._ordered[0] != entry.id or self._ordered[1] != self._changes:
             digests: set[bytes] = set()
             for ancestor in self.ancestry(entry):
@@ -129,7 +129,7 @@ class Chain:
         return any(digest in entry.digests for entry in self._above_root())
 
     def needs(self, digest: bytes) -> bool:
-        """Whether an accepted block above the root orders this batch."""
+        """Return whether an accepted block above the root includes this batch."""
         return any(entry.accepted and digest in entry.digests for entry in self._above_root())
 
     def executed_again(self, digests: frozenset[bytes]) -> set[bytes]:
@@ -148,7 +148,7 @@ class Chain:
         entry.due_height = entry.block.height if outcome.due.has_worked else -1 if parent is None else parent.due_height
 
     def ready(self) -> list[Entry]:
-        """Accepted entries that wait for execution and whose parent is executed, from the root up."""
+        """Return the accepted entries that can be executed now, because their parents are executed."""
         waiting = []
         executed = [self.root]
         children = self._children
@@ -161,7 +161,7 @@ class Chain:
         return waiting
 
     def next_final(self) -> Entry | None:
-        """The child of the root that is final and executed, if it is there."""
+        """Return the root's child that is final and executed, or None."""
         for child in self._children.get(self.root.id, ()):
             if child.final and child.outcome is not None:
                 return child

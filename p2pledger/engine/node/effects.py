@@ -93,7 +93,7 @@ class Mark(Effect):
     size_bytes: int = 0
     is_block: bool = False
     block: bytes = b""
-    """The block that names a batch."""
+    """For a batch's mark, the id of the block that names the batch."""
 
 
 def marks_of(stage: Stage, block: Block) -> list[Mark]:
@@ -124,7 +124,7 @@ class StreamBatch(Effect):
 
 @dataclass(frozen=True, slots=True)
 class WantBatches(Effect):
-    """Batches that a block names and that are not held. ``hints`` are node keys that should have them, best first."""
+    """Fetch batches that a block names and this node lacks. ``hints`` are the node keys to ask, best first."""
 
     digests: tuple[bytes, ...]
     hints: tuple[bytes, ...]

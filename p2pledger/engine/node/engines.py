@@ -39,7 +39,7 @@ def make_simplex(
     quorum: int | None,
     faults: Faults,
 ) -> simplex.Simplex:
-    """The engine of the epoch above the final block, whose ``validators`` are given."""
+    """Create the Simplex engine that continues after the block ``final``, with that epoch's ``validators``."""
     return simplex.Simplex(
         network_id=genesis.network_id,
         validators=validators,

@@ -34,7 +34,7 @@ class Epochs:
         return 0 if self.is_endless else height // self.genesis.parameters.epoch_blocks
 
     def last_height(self, epoch: int) -> int | None:
-        """The height with which an epoch ends; None if it never does."""
+        """Return the last height of an epoch; None in the chain family, whose single epoch never ends."""
         return None if self.is_endless else (epoch + 1) * self.genesis.parameters.epoch_blocks
 
     def validators(self, version: core.Version, epoch: int) -> Validators:
@@ -53,7 +53,7 @@ class Epochs:
         return not self.is_endless and int.from_bytes(newest, "big") > epoch
 
     def has_seat(self, version: core.Version, epoch: int, key: bytes) -> bool:
-        """Whether a key belongs to a validator of this epoch, the one before, or any that is fixed for later."""
+        """Return whether a key is a validator's in this epoch, the previous one, or a later one whose set is fixed."""
         if self.is_endless:
             return self.genesis.validator_set.signer_of(key) is not None
         ahead = (restart.validators for restart in self.genesis.restarts if restart.header.epoch >= epoch)

@@ -78,7 +78,7 @@ class Home(Protocol):
     def final_version(self) -> core.Version: ...
 
     def block(self, block_id: bytes) -> bytes | None:
-        """The bytes of a block that is known."""
+        """Return the bytes of a block that the node has in memory or on disk, or None."""
         ...
 
     def tell_engine(self, event: consensus.Input) -> None:
@@ -136,7 +136,7 @@ class Family(Protocol):
         ...
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
-        """The longest time for which a transaction waits for others to share its batch."""
+        """Return the longest time for which a transaction waits for others to share its batch."""
         ...
 
     @property

@@ -14,7 +14,7 @@ __all__ = ["Backlog", "BlockRoom"]
 _WAIT_MS: Final = 1_000
 """The target time from admission to finality."""
 _YOUNG_MS: Final = 500
-"""The wait of the oldest transaction up to which the node never counts as behind, however large the burst."""
+"""The wait of the oldest transaction up to which no backlog, however large, starts an overload."""
 _SLOT_MS: Final = 2_000
 """The length of one window for measuring throughput."""
 _SLOTS: Final = 5
@@ -38,7 +38,7 @@ class Backlog:
         """The target time in which the queue should become final under overload; None to keep the normal target."""
         self._overloaded_until_ms = 0
         self._slots: deque[tuple[int, int]] = deque(maxlen=_SLOTS)
-        """(window number, bytes that became final in that window)"""
+        """The recent throughput windows, as (window number, bytes that became final in that window)."""
 
     def final(self, size_bytes: int, now_ms: int) -> None:
         """Record that this many bytes from this node's clients have become final."""
@@ -48,7 +48,7 @@ class Backlog:
         self._slots.append((slot, size_bytes))
 
     def is_small(self, waiting_bytes: int) -> bool:
-        """Whether a backlog of this size is kept however old it is."""
+        """Return whether a backlog of this size is small enough to be accepted regardless of its age."""
         return waiting_bytes <= (min(_LEAST_BYTES, _MIN_OVERLOAD_BYTES) if self._overloaded_until_ms else _LEAST_BYTES)
 
     def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:

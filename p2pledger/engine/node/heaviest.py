@@ -42,13 +42,13 @@ _SENDERS: Final = 4_096
 _MOST_OPEN_BYTES: Final = 512 * 1_048_576
 """The total bytes of open batches up to which the batches of unaccepted blocks are kept."""
 _HASHES_PER_US: Final = 4
-"""The assumed hash rate of a search, per microsecond."""
+"""The assumed mining rate in hashes per microsecond, for estimating the cost of a nonce search."""
 _STORED_BRANCH: Final = 2_048
-"""Most blocks that are read from the disk for the engine at once."""
+"""The maximum number of blocks of a branch that are read from disk for the engine at once."""
 
 
 class Heaviest(Family):
-    """A node's part in the chain family."""
+    """The ``Family`` of a node that follows the heaviest chain: under work, stake, delegates or authorities."""
 
     named_bytes = _MOST_OPEN_BYTES
     voted_view = None

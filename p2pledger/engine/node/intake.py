@@ -179,13 +179,13 @@ class Intake:
             self._out.put(StreamBatch(held.digest, held.data))
 
     def _may_stall(self) -> bool:
-        """Whether a held batch could get into a block."""
+        """Whether any held batch could be included in a block, so that a lack of new blocks would be a stall."""
         return len(self.pool.open) > len(self._early())
 
     # --- 1: from clients into the mempool -------------------------------------------------------------------------
 
     def submit(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
-        """Keep a submission until it is checked. True if that changed when the next check is due."""
+        """Queue a client's submission for checking, or refuse it. Return whether the node has new work or timers."""
         if not self.makes_batches:
             # Nobody would take this node's batches: what it promised would never be.
             self._out.put(Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0))
@@ -381,11 +381,11 @@ class Intake:
         return self.has_own_unordered()
 
     def has_own_unordered(self) -> bool:
-        """Whether a batch of this node waits for a block."""
+        """Return whether a batch of this node is still waiting to be included in a block."""
         return not self._own_open - self._early() <= self._chain.ordered(self._family.tip)
 
     def holds_unordered(self, entry: Entry) -> bool:
-        """Whether a held batch that may be ordered is not in the ancestry of this block."""
+        """Return whether the pool has an eligible batch that neither this block nor its ancestors include."""
         early, ordered = self._early(), self._chain.ordered(entry)
         return not (self.pool.open.keys() - early if early else self.pool.open.keys()) <= ordered
 
@@ -418,9 +418,10 @@ class Intake:
             self._out.put(WantBatches(wanted, hints))
 
     def _is_new(self, digest: bytes, *, wanted: bool) -> bool:
-        """Return whether no final block has ordered a batch, or a quorum has nevertheless accepted it again.
+        """Return whether a batch may enter the pool: it is neither stored nor pruned, or an accepted block needs it.
 
-        Validators that started from a snapshot can be tricked into that. The transactions then count as duplicates.
+        Validators that started from a snapshot can be tricked into ordering a batch twice. The transactions then count
+        as duplicates.
         """
         if not has_batch(self._home.archive, digest) and not self._retention.is_pruned(digest):
             return True
@@ -451,7 +452,7 @@ class Intake:
                     self.pool.doubtful.add(batch.digest)
 
     def lacks(self, digest: bytes) -> bool:
-        """Whether a batch is neither held nor being checked."""
+        """Return whether a batch is neither held nor being checked."""
         return not self._is_held(digest) and digest not in self._checking
 
     def _is_held(self, digest: bytes) -> bool:
@@ -576,7 +577,7 @@ class Intake:
         self._out.put(Persist((ForgetRecord(stale, self._home.final_block.header.view),)))
 
     def _is_promised(self, digest: bytes) -> bool:
-        """Whether clients wait for a batch of this node that holds a transaction which is still valid."""
+        """Return whether this is a batch of this node's clients that still has an unexpired transaction."""
         held = self.pool.open[digest]
         valid_until = (held.columns.valid_until(index) for index in range(held.columns.count))
         return bool(held.segments) and any(height > self._home.final_height for height in valid_until)

@@ -38,7 +38,7 @@ class LedgerClock:
         self._started_ms = now_ms
 
     def time_ms(self, parent: Entry, now_ms: int) -> int:
-        """Return the present ledger time after a block."""
+        """Return the current ledger time, as it would be given to a child of ``parent``."""
         unix_ms = now_ms + self.offset_ms
         if self._started_ms is None or parent.outcome is None:
             return unix_ms

@@ -33,7 +33,7 @@ _CODES: Final = {"wrong_network": Reason.WRONG_NETWORK, "too_large": Reason.TOO_
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A submitted transaction: its bytes, id, how long it is valid, and its number of signatures."""
+    """A submitted transaction: its bytes, its id, the last height at which it is valid, and its signature count."""
 
     data: bytes
     id: bytes
@@ -52,7 +52,7 @@ class Checked(Sequence[Candidate | Reason]):
     def __init__(
         self, transactions: tuple[bytes, ...], columns: core.Columns, rows: Sequence[int], reasons: Mapping[int, Reason]
     ) -> None:
-        """``rows`` are the positions of the transactions that the columns cover."""
+        """Store a check's result. ``rows`` has the indexes in ``transactions`` of those that ``columns`` describes."""
         self.transactions = transactions
         self.reasons = reasons
         self._columns = columns
@@ -175,7 +175,7 @@ class Mempool:
         return self.size_bytes + BATCH_OVERHEAD_BYTES >= self.parameters.max_batch_bytes
 
     def take_batch(self, now_ms: int) -> tuple[list[bytes], tuple[Segment, ...]]:
-        """The transactions of the next batch, within its limits, and which client each came from."""
+        """Remove and return the transactions for the next batch, within its limits, and each client's range of them."""
         room = self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
         signatures_left = self.parameters.max_batch_signatures
         transactions: list[bytes] = []

@@ -94,7 +94,7 @@ class Node:
         faults: Faults = NO_FAULTS,
         application: Application[Any] | None = None,
     ) -> None:
-        """``quorum`` and ``faults`` are for tests that must see it fail, and for nothing else."""
+        """Restore the node's state from its archive. ``quorum`` and ``faults`` let tests break consensus on purpose."""
         self.application = or_default(application)
         self._faults = faults
         self.genesis = genesis
@@ -150,7 +150,7 @@ class Node:
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
         self._due: tuple[core.Version, int | None] | None = None
-        """A state, and the time of its first scheduled task."""
+        """The cached time of the first scheduled task, with the state version for which it was computed."""
         self._skipped: SkippedTime | None = None
         self._build: consensus.Build | None = None
         """The engine's pending request for a block."""
@@ -208,7 +208,7 @@ class Node:
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether the verdict on a stronger rival chain is deferred. (Chain family.)"""
+        """Whether a rival chain outweighs ours, but the node catches up before it decides to stop. (Chain family.)"""
         return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
 
     @property
@@ -274,7 +274,7 @@ class Node:
         return self._intake.may_pass_on(batch)
 
     def block(self, block_id: bytes) -> bytes | None:
-        """The bytes of a block that is known, for peers."""
+        """Return the bytes of a block from memory or disk, to serve a peer; None if it is unknown."""
         entry = self.chain.get(block_id)
         return entry.block.encode() if entry is not None else self.archive.block(block_id)
 
@@ -287,7 +287,7 @@ class Node:
         return self.chain.get(block_id) is not None or self.archive.block(block_id) is not None
 
     def is_executed(self, block_id: bytes) -> bool:
-        """Whether this block has been executed, now or long ago."""
+        """Return whether this block has been executed, recently or long ago."""
         entry = self.chain.get(block_id)
         return entry.outcome is not None if entry is not None else self.archive.block(block_id) is not None
 
@@ -296,7 +296,7 @@ class Node:
         return self.epochs.has_seat(self.final_version, self.validators.epoch, key)
 
     def validators_of(self, epoch: int) -> Validators | None:
-        """The validators of an epoch; None if they are not fixed yet."""
+        """Return the validators of an epoch; None if they are not fixed yet."""
         if epoch > self.epochs.after(self.final_height) + 1:
             return None
         return self.epochs.validators(self.final_version, epoch)
@@ -314,7 +314,7 @@ class Node:
         return self._family.closing(height)
 
     def batch(self, digest: bytes) -> bytes | None:
-        """The bytes of a batch that is held or final, for peers."""
+        """Return the bytes of a pending or final batch, to serve a peer; None if it is unknown."""
         return self.pool.data(digest) or self.archive.batch(digest)
 
     @property
@@ -338,7 +338,7 @@ class Node:
         return self.out.take()
 
     def set_clock(self, offset_ms: int, now_ms: int) -> list[NodeEffect]:
-        """The machine's Unix time is ``now_ms + offset_ms`` from now on."""
+        """Record that the machine's clock was set: Unix time is ``now_ms + offset_ms`` from here on."""
         self._begin(now_ms)
         step_ms, self.clock.offset_ms = offset_ms - self.clock.offset_ms, offset_ms
         self.proposal_counts.since_ms = max(0, self.proposal_counts.since_ms + step_ms)
@@ -430,7 +430,7 @@ class Node:
             self.out.put(Persist(tuple(records)))
 
     def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
-        """Signed transactions from a client's session. The answer, ``Admitted``, comes after they were checked."""
+        """Accept signed transactions from a client. The effect ``Admitted`` answers once they have been checked."""
         self.out.now_ms = now_ms
         if self.is_read_only:
             return [Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
@@ -618,7 +618,7 @@ class Node:
         self.out.compute_soon(run, done, cost_us=100 + sum(map(self.application.execution_us, columns)))
 
     def _without_undoing(self, parent: Entry) -> core.Version | None:
-        """An injected fault: return the state of an abandoned head instead of the parent's."""
+        """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""
         head = self.head.entry
         kept = list(self.chain.ancestry(parent))
         left = [entry for entry in self.chain.ancestry(head) if entry not in kept]
@@ -748,7 +748,10 @@ class Node:
                     self._family.obey(effect)
 
     def _know_blocks(self, records: Sequence[Record]) -> None:
-        """Add the blocks that the engine persists to the chain. It has voted for them or is about to deliver them."""
+        """Add the blocks among these records to the chain.
+
+        The engine has voted for them or is about to deliver them.
+        """
         for record in records:
             if isinstance(record, BlockRecord) and self.chain.get(record.id) is None:
                 self.chain.add(Block.decode(record.data))
@@ -788,11 +791,16 @@ class Node:
         return skipped.end_ms if due_ms is None else min(due_ms, skipped.end_ms)  # A final block records the new time.
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
-        """Run the tasks of this period at their due times, when the clock has jumped over it (``skipped_time.py``)."""
+        """Run the scheduled tasks of a period that the clock has jumped over, each at its due time.
+
+        See ``skipped_time.py``.
+        """
         self._skipped = SkippedTime(start_ms, end_ms, self.final_height)
 
     def _skipped_time_ms(self, parent: Entry) -> int | None:
-        """Return the next block's time if it falls in skipped time, else None.
+        """Return the next block's time if it falls in a period that the clock has skipped, else None.
+
+        It is always None under rules versions before ``Gate.NO_FAULT_NO_PENALTY``, which ignore outages.
 
         Rules versions without outages skip none.
         """
@@ -805,7 +813,7 @@ class Node:
         return time_ms if time_ms is not None and time_ms <= self.clock.time_ms(parent, self.out.now_ms) else None
 
     def _is_due(self, tip: Entry) -> bool:
-        """Whether a child of this block has scheduled tasks to run, so that it is needed even without batches."""
+        """Return whether scheduled tasks are due after this block, so that a child is needed even without batches."""
         due_ms = self._next_due_ms(tip)
         return due_ms is not None and due_ms <= self.clock.time_ms(tip, self.out.now_ms)
 

@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.transactions import CORE_OPERATIONS
 _OWN_URGENT: Final = frozenset({0, *(kind.code for kind in CORE_OPERATIONS if kind.is_urgent)})
 _MAX_TRANSACTIONS: Final = 4
 _PER_SECOND: Final = 64
-"""Submissions that may skip a node's queues. One client may use half."""
+"""The most submissions per second that may skip a node's queues. One client may use half of them."""
 
 
 def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
@@ -35,7 +35,7 @@ def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
 
 @cache
 def _others(urgent: frozenset[int]) -> bytes:
-    """Return a cost table under which a transaction's work is its number of operations without priority."""
+    """Return a cost table that charges 1 for each non-urgent operation, so that a transaction's work counts them."""
     return b"".join(struct.pack(">II", code not in urgent | _OWN_URGENT, 0) for code in range(256))
 
 

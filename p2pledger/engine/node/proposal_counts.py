@@ -64,7 +64,7 @@ class ProposalCounts:
     """Counts each of ``OUTCOMES`` per node key, in ``by_key``. ``lacks`` returns whether a batch is missing."""
 
     def __init__(self, home: Home, family: Family, lacks: Callable[[bytes], bool], has_own: Callable[[], bool]) -> None:
-        """``has_own`` returns whether one of this node's batches is unordered."""
+        """Start counting. ``has_own`` returns whether one of this node's batches still waits for a block."""
         self._home, self._family, self._lacks, self._has_own = home, family, lacks, has_own
         self._engine = home.genesis.engine
         self._clock = Clock(home.genesis.time_ms, home.genesis.parameters.slot_ms)
@@ -75,14 +75,14 @@ class ProposalCounts:
         self._timeouts: dict[tuple[int, int], str] = {}
         """Simplex: by epoch and view, the outcome to count if that view gets no final block."""
         self._alive: set[tuple[int, int]] = set()
-        """Simplex: the epochs and views whose leaders helped to nullify them."""
+        """Simplex: each (epoch, view) whose leader showed that it was alive by helping to nullify the view."""
         self._notarisation: CertificateRecord | None = None
         self._view = family.engine.view
 
     # --- notes ------------------------------------------------------------------------------------------------------
 
     def judged(self, block: Block, reason: str | None, missing: tuple[bytes, ...] = ()) -> None:
-        """Note a verdict on a signed block (``proposals.Verdict``), or a block of this node."""
+        """Record the verdict on a proposed block, or this node's own. ``reason`` is as in ``proposals.Verdict``."""
         header, now_ms = block.header, self._home.out.now_ms
         note = self._notes.get((header.view, header.proposer))
         if note is None:
@@ -119,7 +119,7 @@ class ProposalCounts:
             self._alive.add((nullify.epoch, nullify.view))
 
     def persisted(self, records: Sequence[Record], view_timeout_ms: int) -> None:
-        """Simplex: classify a view when this node or a quorum gives it up, whichever comes first."""
+        """Simplex: when these records nullify a view, by our vote or a certificate, assess its leader's blame."""
         engine = self._family.engine
         if not isinstance(engine, Simplex) or not engine.votes:  # Only voters check proposals.
             return

@@ -111,7 +111,7 @@ class Proposals:
         urgent: frozenset[int] = frozenset(),
         clock: LedgerClock | None = None,
     ) -> None:
-        """``key`` is this node's key (32 bytes), which its blocks name as proposer.
+        """Set up validation. ``key`` is this node's key (32 bytes), which its own blocks name as proposer.
 
         ``builders`` returns the producers that have extended an unaccepted block.
         """

@@ -54,9 +54,9 @@ class _Derived:
 
 
 class RecentStreams:
-    """The window of stream entries, for the blocks above ``_base`` up to ``height``.
+    """Keeps the stream entries of the newest final blocks in memory, from above ``_base`` up to ``height``.
 
-    ``news`` collects the streams with new entries.
+    ``news`` collects the streams that have new entries.
     """
 
     def __init__(self, application: Application[Any], out: Outbox, final: Block) -> None:
@@ -133,7 +133,7 @@ class RecentStreams:
         self.news.update(derived.streams)
 
     def must_wait(self, stream: bytes, position: Position) -> bool:
-        """Return whether only a later block can bring the entries after a position."""
+        """Return whether a reader at this position has to wait for a later block to get further entries."""
         if position.height > self.height:
             return True
         if not self._has(position):

@@ -77,7 +77,7 @@ class Head:
 
 
 def _ids(entry: Entry) -> list[bytes]:
-    """The transactions of an executed block."""
+    """Return the ids of an executed block's transactions."""
     assert entry.outcome is not None
     ids = entry.outcome.ids
     return [ids[at : at + 32] for at in range(0, len(ids), 32)]

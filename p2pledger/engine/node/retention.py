@@ -14,7 +14,7 @@ class Retention:
 
     @property
     def first_height(self) -> int:
-        """The oldest block that is kept."""
+        """The height of the oldest block that is kept."""
         return 1
 
     @property
@@ -28,16 +28,17 @@ class Retention:
         return 1
 
     def is_pruned(self, digest: bytes) -> bool:
-        """Whether a pruned block has ordered this batch."""
+        """Return whether this batch belonged to a block that has been pruned."""
         return False
 
     def turn(self, epoch: int) -> bytes | None:
-        """The encoded proof of the validators of an epoch."""
+        """Return the encoded validator-set proof of an epoch, or None."""
         return None
 
     def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """Return ``Node.closing`` for an earlier epoch. Epoch 0 has no validator-set proof, so its closing blocks are
-        kept only for a while.
+        """Return the closing blocks and the finalisation that ended an earlier epoch at this height, or None.
+
+        Those of epoch 0 are kept only for a while, because no validator-set proof contains them.
         """
         return None
 
@@ -45,11 +46,11 @@ class Retention:
         """Note that a peer needs missing validator-set proofs, so that old blocks are replayed to rebuild them."""
 
     def snapshots(self) -> list[tuple[int, int]]:
-        """(height, bytes) of each snapshot, newest first."""
+        """Return (height, size in bytes) of each snapshot, newest first."""
         return []
 
     def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
-        """A chunk of a snapshot and the next cursor; None if there is no such chunk. Any thread may ask."""
+        """Return a snapshot's chunk and the next cursor; None if there is no such chunk. It is thread-safe."""
         return None
 
 

@@ -50,7 +50,7 @@ class Rules:
         self._after: tuple[bytes, int] | None = None
         """A cached version by block identifier. Caching the entry instead would keep a whole state in memory."""
         self._ahead: tuple[core.Version, tuple[int, int] | None] | None = None
-        """A state and its next activation, cached."""
+        """The cached next activation of a rules version, as (version, epoch), with the state that it was read from."""
         self._approved: tuple[int, bool] | None = None
         """The epoch against whose validators the file was checked, and the result."""
         self._warned_of = 0
@@ -128,7 +128,7 @@ class Rules:
         return self.stops_at(self.after(parent), parent.block.height + 1)
 
     def stops_at(self, version: int, height: int) -> bool:
-        """Like ``stops``, for a block whose version a quorum or the ledger has set."""
+        """Return whether this release cannot execute the rules version of a block. If so, emit ``Halt``."""
         try:
             require_known(version, height)
         except NodeStopped as unknown:

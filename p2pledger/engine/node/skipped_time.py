@@ -19,14 +19,17 @@ MAX_BLOCKS: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class SkippedTime:
-    """The period, and the height at which it was announced."""
+    """A period that the clocks have jumped over, and the final height at which the jump was announced."""
 
     start_ms: int
     end_ms: int
     height: int
 
     def block_time_ms(self, application: Application[Any], state: Readable, height: int, time_ms: int) -> int | None:
-        """Return the time of the child of the block with this state, height and time, if it lies in the period."""
+        """Return the next block's time if a scheduled task is due in the skipped period, else None.
+
+        ``state``, ``height`` and ``time_ms`` are those of its parent.
+        """
         if height >= self.height + MAX_BLOCKS:
             return None
         next_ms = application.next_milestone_ms(state, time_ms)

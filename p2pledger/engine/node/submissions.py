@@ -37,12 +37,15 @@ NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _SUBMISSION_BYTES: Final = 64
 """The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
 _OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
-"""The codes that a copy of an executed transaction can get. ``block_full`` is given before the replay check."""
+"""The receipt codes that a repeated transaction can get. ``block_full`` is one, as it precedes the replay check."""
 
 
 @dataclass(frozen=True, slots=True)
 class HandedIn:
-    """Submissions that are checked together: (client, request, number of transactions), and all the transactions."""
+    """Submissions that are checked together.
+
+    ``submissions`` has (client, request, number of transactions) for each, and ``transactions`` joins their contents.
+    """
 
     submissions: tuple[tuple[int, int, int], ...]
     transactions: tuple[bytes, ...]

@@ -56,7 +56,7 @@ _MOST_CLOSING: Final = 64
 
 
 class Voting(Family):
-    """A node's part in a network that votes. ``quorum`` and ``faults`` are for tests only."""
+    """The ``Family`` of a node under Simplex. ``quorum`` and ``faults`` are for tests only."""
 
     head_weight = 0
     named_bytes = None
@@ -170,8 +170,9 @@ class Voting(Family):
         return self.engine.is_ordering or self.tip.outcome is None
 
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
-        """Return when to build: at most one pause after ``asked_ms``, since the parent's proposer may have a fast
-        clock.
+        """Return when to build a block: one block interval after its parent, or longer for an empty one under load.
+
+        The wait counts from ``asked_ms`` at the latest, since the parent's proposer may have a fast clock.
         """
         parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
         if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:

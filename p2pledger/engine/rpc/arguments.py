@@ -26,7 +26,7 @@ _SHOWN: Final = 60
 
 
 def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
-    """Reject a wrong argument by name with RequestFailed ``bad_arguments``, as a node would.
+    """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
     """

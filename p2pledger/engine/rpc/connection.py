@@ -41,7 +41,7 @@ _HINTS: Final = {
 
 
 _MOST_NAME_BYTES: Final = 64
-"""Longest name of a session."""
+"""The maximum length of a session's name, in bytes."""
 _LEAST_PAUSE_S: Final = 0.05
 _MOST_PAUSE_S: Final = 1.0
 """The longest pause between two rounds in which no node could be reached."""
@@ -101,7 +101,7 @@ class Connection:
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
-        """Use ``connect``."""
+        """Wrap an open session. Callers use ``connect`` instead."""
         self._loop = trio.lowlevel.current_trio_token()
         self._session = session
         self._genesis = genesis
@@ -231,7 +231,7 @@ class Connection:
         return has_session
 
     async def _renew(self) -> bool:
-        """Like ``try_reconnect``, but for a read. The lost session is still reported later, by ``wait_settled``."""
+        """Replace a lost session for a read, trying each node once. ``wait_settled`` still reports the loss later."""
         self.check_loop()
         async with self._renewing:
             if self._session.ending is not None:
@@ -259,7 +259,7 @@ class Connection:
         await self.reconnect()
 
     def rest(self) -> None:
-        """End the session while the nodes are briefly closed. The next call opens a new one."""
+        """End the session because the nodes are about to close briefly. The next call opens a new session."""
         self._is_resting = True
         self.hang_up()
 
@@ -302,7 +302,7 @@ class Connection:
             self._loop.run_sync_soon(self.hang_up)
 
     async def go_back(self, height: int) -> None:
-        """Forget everything above this height, and abandon pending transactions, after a snapshot was restored."""
+        """Reset the client after the network was restored to this height, abandoning its pending transactions."""
         self.times_restored += 1
         self._submitted_in = None
         self.seen_height = min(self.seen_height, height)
@@ -384,7 +384,7 @@ class Connection:
         return False
 
     def _close(self) -> None:
-        """Called when the client is closed."""
+        """Release a subclass's resources when the client is closed. The base class has none."""
 
     def _end(self) -> None:
         """End the session, and wake all waiting calls."""

@@ -32,12 +32,15 @@ from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, Staleness
 PATIENCE_S: Final = 6.0
 """How long a read searches for a current node."""
 SILENCE_S: Final = 3.0
-"""Time after which a node that owes an answer is suspected. It is longer than a node waits for a confirmation."""
+"""How long a node may leave a request unanswered before the client suspects that it hangs.
+
+It is longer than a node itself waits for a quorum's confirmation.
+"""
 _LAG_S: Final = 1.0
-"""Time that a current node gets to reach a height which the client has seen elsewhere."""
+"""How long an up-to-date node is given to reach a height that the client has already seen at another node."""
 _SEARCH_S: Final = 5.0
 _STAGGER_S: Final = 0.1
-"""Head start of each node over the next one in a search."""
+"""The delay between dialling one node and the next, in a search for an up-to-date node."""
 _SEARCH_PAUSE_S: Final = 1.0
 _MIN_PAUSE_S: Final = 0.01
 _MAX_PAUSE_S: Final = 0.25
@@ -52,7 +55,7 @@ _HEIGHT_FIRST: Final = frozenset({"holdings", "holders", "assets", "party", "row
 
 @dataclass(frozen=True, slots=True)
 class NodeStanding:
-    """A node's final height, its mark if it is not current, and whether it takes submissions."""
+    """A node's final height, its staleness report if it is not up to date, and whether it takes submissions."""
 
     height: int
     mark: Staleness | None
@@ -60,7 +63,7 @@ class NodeStanding:
 
 
 class Failover(Connection):
-    """A connection that reads from current nodes only."""
+    """A connection that reads only from up-to-date nodes, and moves to another node when necessary."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
@@ -71,7 +74,7 @@ class Failover(Connection):
         self._search_due_s = -inf
         self._moves = 0
         self._unmarked: tuple[Session, int] = session, 0
-        """A session of wire version 1, and the height that its node has reported."""
+        """A session of wire version 1, whose answers cannot be marked as stale, and its node's last reported height."""
 
     async def ask_node(self, kind: str, *arguments: Value) -> _Answer:
         """Return the answer of this client's node, current or not. The client stays with the node."""
@@ -156,7 +159,7 @@ class Failover(Connection):
         return answer, mark or (Staleness(session.identity.name, "behind", height) if height < seen else None)
 
     async def _watched(self, question: Question) -> Submitted | _Answer:
-        """Wait for an answer. ConnectionLost also if the node hangs and the client has moved to another."""
+        """Wait for an answer. Raises ConnectionLost if the session ends, or the client leaves a hanging node."""
         while not question.done.is_set():
             await self._wait_or_move(question.done.wait)
         if question.answer is None:

@@ -19,9 +19,9 @@ __all__ = ["ANSWER_S", "fetch_certified", "fetch_finality", "fetch_turns", "in_t
 _T = TypeVar("_T")
 
 ANSWER_S: Final = 8.0
-"""Longest wait for one answer."""
+"""The timeout for one answer of a node."""
 _TURNS_S: Final = 5.0
-"""Time that a node gets to obtain a validator-set proof that it lacks."""
+"""How long a node is given to obtain a validator-set proof that it lacks."""
 _PAUSE_S: Final = 0.1
 _MOST_HEADERS: Final = 1_024
 """The most blocks after a height that are searched for a finalisation."""
@@ -39,7 +39,7 @@ async def in_time(answer: Awaitable[_T]) -> _T:
 async def fetch_turns(
     client: NodeQueries, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
 ) -> None:
-    """Extend the chain up to an epoch. ``keep`` gets each validator-set proof after its check."""
+    """Fetch and verify validator-set proofs until ``chain`` reaches ``epoch``. ``keep`` gets each verified proof."""
     until_s = trio.current_time() + _TURNS_S
     while chain.epoch < epoch:
         try:

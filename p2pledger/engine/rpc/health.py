@@ -37,11 +37,12 @@ class PeerHealth:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """``state`` is one of ``STATES``. ``unheard``: the names of the validators that are not connected, or silent.
+    """A node's health report. ``state`` is one of ``STATES``.
 
-    ``clock_skew_ms``: the machine's clock minus the median of the other validators' clocks, if any is known.
-    ``ledger_ahead_ms``: by how much the newest final block is ahead of the machine's clock. ``clock_problem``: a
-    sentence if either exceeds ``max_drift_ms``. Older releases report none of the fields that have defaults.
+    ``unheard`` names the validators that are disconnected or silent. ``clock_skew_ms`` is the machine's clock minus the
+    median of the other validators' clocks, if any is known. ``ledger_ahead_ms`` is how far the newest final block is
+    ahead of the machine's clock. ``clock_problem`` is a message if either exceeds ``max_drift_ms``. Older releases
+    report none of the fields that have defaults.
     """
 
     state: str
@@ -54,7 +55,7 @@ class Health:
     unheard: tuple[str, ...]
     takes_submissions: bool
     signer: str = ""
-    """``available`` or ``away`` if the node key is held by an external signer."""
+    """The state of the external signer that holds the node key, ``available`` or ``away``; empty if there is none."""
     release: str = ""
     rules: int = 0
     clock_skew_ms: int | None = None

@@ -64,11 +64,11 @@ class NodeQueries(Failover):
         return reply_of(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:
-        """The node's own status, whether or not it is current."""
+        """Return the connected node's status, even if that node is not up to date."""
         return await self._reply(NodeStatus, "status")
 
     async def final_height(self) -> int:
-        """The network's final height, from a node that is current."""
+        """Return the network's final height, as reported by an up-to-date node."""
         return (await self._reply(CurrentAnswer, "current")).height
 
     @checked
@@ -81,39 +81,42 @@ class NodeQueries(Failover):
 
     @checked
     async def holdings(self, account: Account) -> HoldingsAnswer:
-        """The holdings of an account (32 bytes)."""
+        """Return the holdings of an account, given by its 32-byte id."""
         return await self._reply(HoldingsAnswer, "holdings", account)
 
     @checked
     async def holders(self, asset: AssetName, *, after: bytes = b"", limit: int = 1_000) -> HoldersAnswer:
-        """The holders of an asset (16 bytes), ordered by account. ``after`` is the previous page's last account."""
+        """Return a page of an asset's holders, ordered by account. ``after`` is the previous page's last account.
+
+        ``asset`` is the asset's 16-byte id.
+        """
         return await self._reply(HoldersAnswer, "holders", asset, after, limit)
 
     @checked
     async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
-        """All assets, ordered by identifier. ``after`` is the previous page's last asset."""
+        """Return a page of assets, ordered by identifier. ``after`` is the previous page's last asset."""
         return await self._reply(AssetsAnswer, "assets", after, limit)
 
     @checked
     async def party(self, account: Account) -> PartyAnswer:
-        """An account's policy and party."""
+        """Return an account's signing policy and its registered party."""
         return await self._reply(PartyAnswer, "party", account)
 
     @checked
     async def block(self, height: int) -> BlockAnswer:
-        """The final block of a height."""
+        """Return the final block at a height."""
         return await self._reply(BlockAnswer, "block", height)
 
     @checked
     async def batch(self, digest: Digest) -> bytes:
-        """A signed batch by its digest."""
+        """Return the signed batch with this digest."""
         return (await self._reply(BatchAnswer, "batch", digest)).batch
 
     @checked
     async def transactions(
         self, height: int, identifiers: Sequence[Digest] = (), *, first: int = 0
     ) -> TransactionsAnswer:
-        """A final block's transactions with their receipts: those with these identifiers, or all readable ones.
+        """Return a final block's transactions with their receipts: those with the given ids, or all readable ones.
 
         ``first`` is the previous page's ``next``.
         """
@@ -123,29 +126,32 @@ class NodeQueries(Failover):
 
     @checked
     async def lookup(self, transactions: Sequence[tuple[int, Digest]]) -> LookupAnswer:
-        """The stored receipts of up to 4,096 transactions, each given as (valid_until, id)."""
+        """Return the stored receipts of up to 4,096 transactions, each given as (valid_until, id)."""
         return await self._reply(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
 
     @checked
     async def simulate(self, transaction: bytes) -> SimulationAnswer:
-        """The result that a signed transaction would have if it ran next. Nothing is changed."""
+        """Return the result that a signed transaction would have if it ran next. Nothing is changed."""
         self.check_loop()
         async with self._viewing:
             return await self._reply(SimulationAnswer, "simulate", transaction)
 
     @checked
     async def row(self, table: int, key: bytes) -> RowAnswer:
-        """A row of the newest certified state, or its absence, with the proof."""
+        """Return a row of the newest certified state with its Merkle proof, or a proof that the row is absent."""
         return await self._reply(RowAnswer, "row", int(table), key)
 
     @checked
     async def rows(self, table: int, *, after: bytes = b"", limit: int = 1_000) -> RowsAnswer:
-        """Rows of a final state's table in key order, without proof. ``after`` is the previous page's last key."""
+        """Return a page of a table's final rows in key order, without proof.
+
+        ``after`` is the previous page's last key.
+        """
         return await self._reply(RowsAnswer, "rows", int(table), after, limit)
 
     @checked
     async def proofs(self, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
-        """Proofs of up to 64 rows (table, key), each present or absent, all in the newest certified state.
+        """Return proofs of presence or absence for up to 64 rows (table, key), all in the newest certified state.
 
         A node of an earlier release proves up to 16.
         """
@@ -155,35 +161,35 @@ class NodeQueries(Failover):
         return answer
 
     async def head(self) -> HeadAnswer:
-        """The chain that the node follows now, final or not."""
+        """Return the head of the chain that the node follows, which may not be final yet."""
         return await self._reply(HeadAnswer, "head")
 
     async def forks(self) -> tuple[ForkLine, ...]:
-        """The last reorganisations of the node, newest last."""
+        """Return the node's latest chain reorganisations, newest last."""
         return tuple([reply_of(ForkLine, "forks", line) for line in await self.query("forks")])
 
     async def storage(self) -> StorageAnswer:
-        """The lowest height of the node's blocks, and the snapshots that it offers."""
+        """Return the height of the node's oldest block, and the snapshots that it offers."""
         return await self._reply(StorageAnswer, "storage")
 
     @checked
     async def turns(self, epoch: int) -> TurnsAnswer:
-        """Up to 64 validator-set proofs, from an epoch (2 or later) on. Raises RequestFailed ``no_turns``."""
+        """Return up to 64 validator-set proofs, from an epoch (2 or later) on. Raises RequestFailed ``no_turns``."""
         return await self._reply(TurnsAnswer, "turns", epoch, 1)
 
     @checked
     async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
-        """A chunk of the snapshot at a height. ``cursor`` comes from the previous answer."""
+        """Return a chunk of the snapshot at a height. ``cursor`` comes from the previous answer."""
         self.check_loop()
         async with self._viewing:
             return await self._reply(ChunkAnswer, "snapshot", height, cursor)
 
     async def index_port(self) -> int:
-        """The port of the node's index. Raises RequestFailed ``no_index`` or ``index_starting``."""
+        """Return the port of the node's history index. Raises RequestFailed ``no_index`` or ``index_starting``."""
         return (await self._reply(IndexAnswer, "index")).port
 
     async def supply(self) -> SupplyAnswer:
-        """The issued, redeemed and held amounts of each asset, and any discrepancies."""
+        """Return the issued, redeemed and held amounts of each asset, and any discrepancies."""
         self.check_loop()
         async with self._viewing:
             return await self._reply(SupplyAnswer, "supply")

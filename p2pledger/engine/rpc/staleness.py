@@ -59,7 +59,7 @@ def is_allowed() -> bool:
 
 
 def accept(mark: Staleness) -> None:
-    """Hand a mark to the enclosing ``allow_stale``. Raises ``StaleAnswer`` if there is none."""
+    """Report a stale answer to the enclosing ``allow_stale`` block. Raises ``StaleAnswer`` if there is none."""
     note = _accepting.get()
     if note is None:
         raise StaleAnswer(mark)

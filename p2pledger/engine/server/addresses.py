@@ -46,7 +46,7 @@ class Addresses:
         return AddressBook(os.urandom(32))
 
     async def run(self) -> None:
-        """Writes the book every minute in which it changed."""
+        """Save the address book once a minute if it has changed, until cancelled."""
         while True:
             await trio.sleep(_EVERY_S)
             if self.discovery.changes != self._written:

@@ -102,7 +102,7 @@ def stored_turns(store: Store, first: int, last: int) -> Iterator[Turn]:
 
 
 def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...], CertificateRecord]:
-    """The headers from a height up to the first block that has a finalisation, and that finalisation."""
+    """Return the headers from a height up to the first block with a finalisation, and that finalisation."""
     headers = []
     for stored in store.blocks(height, store.final_height):
         headers.append(Block.decode(stored.data).header.encode())

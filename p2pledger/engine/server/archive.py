@@ -32,7 +32,7 @@ _FORGOTTEN: Final = b""
 
 
 class StoreArchive:
-    """``Archive`` over a ``Store``. NodeStopped (DamagedStore) when a row cannot be read."""
+    """The ``Archive`` that reads from a ``Store``. An unreadable row raises DamagedStore, a kind of NodeStopped."""
 
     def __init__(self, store: Store) -> None:
         self._store = store

@@ -30,17 +30,17 @@ _LATE_S: Final = 0.05
 _USUAL: Final = 16
 """The number of commits from which the typical commit time is estimated."""
 _FIRST_TRIALS: Final = 8
-"""Commits in the thread before the first one inline."""
+"""The number of commits that run in the disk's thread before the first inline commit is tried."""
 _LEAST_TRIALS: Final = 64
 _MOST_TRIALS: Final = 16_384
-"""The lower and upper limits on the commits that run in the thread before an inline commit is tried again."""
+"""The most commits that run in the disk's thread before an inline commit is tried again."""
 
 
 class Disk:
     """Runs commits, one at a time. Create it inside Trio, and use it as a context manager."""
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
-        """With the real clock, time spent waiting for a processor does not count against the disk."""
+        """Set up the disk's thread. With the default ``now_s``, commit times exclude waits for a processor."""
         self._now_s = self._unqueued_s if now_s is perf_counter else now_s
         self._schedstat: int | None = None
         self.thread = JobThread("disk")
@@ -65,7 +65,7 @@ class Disk:
         self.thread.__exit__(kind, error, trace)
 
     def _unqueued_s(self) -> float:
-        """A clock that stands still while this thread waits for a processor."""
+        """Return the seconds of a clock that excludes the time that this thread has waited for a processor."""
         queued_ns = 0 if self._schedstat is None else int(os.pread(self._schedstat, 128, 0).split()[1])
         return perf_counter() - queued_ns / 1e9
 

@@ -75,28 +75,28 @@ _INLINE_US: Final = 1_500
 _INLINE_WHILE_CHECKING_US: Final = 400
 """The lower threshold while pre-trade checks are expected. Trades on credit cost several times their estimate."""
 _WORKERS: Final = 2
-"""Most threads that compute."""
+"""The maximum number of worker threads for ``Compute`` jobs."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
-"""Most bytes of events that wait to be stepped through, before readers wait."""
+"""The most bytes of events that may wait for the peer. Beyond that, no more sockets are read."""
 _EVENT_BYTES: Final = 64
 """The bytes charged for an event in addition to its payload."""
 _UNSTORED_LIMIT_BYTES: Final = 64 * 1_048_576
-"""Most bytes of records that wait for the disk, before stepping waits."""
+"""The most bytes of records that may wait for the disk. Beyond that, the peer gets no more events."""
 _HURRY_BYTES: Final = 4 * 1_048_576
 """The size at which records are committed at once, even without a vote among them."""
 _LATER: Final = Event()
-"""The placeholder event of a trace mark that waited for the disk. Its original event no longer matters."""
+"""The placeholder passed as the cause of an effect that has no single event, such as a delayed trace mark."""
 _LAZY_S: Final = LAZY_MS / 1_000
 _ABOUT_S: Final = 0.0001
-"""The smallest amount by which the timer is moved earlier."""
+"""A timer is re-armed for an earlier deadline only if the difference exceeds this."""
 _TURN_S: Final = 0.005
 """Processor time after which a turn ends, so that its votes leave and other tasks run."""
 _MAX_TURN_S: Final = 0.1
 """Elapsed time after which a turn ends, however little of it was processor time."""
 _CHECKING_S: Final = 5.0
-"""Time after a pre-trade check for which more are expected."""
+"""How long after a pre-trade check the driver keeps expecting more, and so favours reading its sockets."""
 _READ_EVERY_S: Final = 0.0005
-"""Time between two reads within a turn, while checks are expected."""
+"""The interval between socket reads while events are being processed, as long as pre-trade checks are expected."""
 _MAX_CHECKS_AHEAD: Final = 8
 """The maximum number of pre-trade checks that skip the queue per read, so that a flood cannot starve consensus."""
 
@@ -197,7 +197,7 @@ class Driver:
         self._began_s = self._began_cpu_s = 0.0
         """When the turn began, in elapsed time and in processor time."""
         self._checks: list[Received] = []
-        """Calls of pre-trade checks that go ahead of the inbox."""
+        """The received pre-trade check requests, which are answered ahead of the other events in the inbox."""
         self._checking_until_s = -inf
         self._next_read_s = inf
         """When to read again between two steps."""
@@ -492,7 +492,7 @@ class Driver:
             self._mark(effect, _LATER)
 
     def _write(self, held: Set[int] = frozenset()) -> None:
-        """Write the sessions with queued frames, except those that get more after the next commit."""
+        """Flush the sessions with queued frames, except those in ``held``, which get more after the next commit."""
         unwritten, self._unwritten = self._unwritten, {}
         for session in unwritten:
             if session in held:
@@ -548,7 +548,7 @@ class Driver:
 
     @property
     def inline_us(self) -> int:
-        """The estimated cost from which a job goes to a thread now."""
+        """The current threshold in estimated microseconds: a job that costs this much or more runs in a thread."""
         return _INLINE_WHILE_CHECKING_US if self._expects_checks else _INLINE_US
 
     def _compute(self, job: Compute) -> None:

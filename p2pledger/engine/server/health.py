@@ -48,7 +48,7 @@ class Monitor:
         knows_votes: bool = False,
         damage: Callable[[], Sequence[object]] = tuple,
     ) -> None:
-        """``damage`` returns the findings of the background check."""
+        """Start monitoring a peer. ``damage`` returns the findings of the store's background integrity check."""
         self._peer = peer
         self._damage = damage
         self.heartbeat = Heartbeat(peer)

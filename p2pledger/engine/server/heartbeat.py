@@ -24,7 +24,7 @@ _RETRY_S: Final = 1.0
 _RECENT_MS: Final = 2_500
 """A node that was confirmed this recently sends no relayed probe, since each one makes every node probe."""
 _RELAYED_PROBES: Final = 4
-"""The number of relayed probes. Confirmations travel one hop with each."""
+"""The number of probes in a heartbeat when messages are relayed. Each probe moves confirmations one more hop."""
 _HOP_S: Final = 0.2
 
 

@@ -104,7 +104,7 @@ def logged_events(log: Path, event: str) -> list[tuple[float, dict[str, Any]]]:
 
 
 def last_sentence(path: Path) -> str:
-    """The last event of a log, with its sentence; empty where there is none."""
+    """Return a log's last line as "event: sentence"; empty if there is none or it is unreadable."""
     try:
         with path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - 65_536))

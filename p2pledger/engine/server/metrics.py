@@ -162,7 +162,7 @@ async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_stat
 
 
 async def report_stop(config: ServerConfig) -> None:
-    """Answer at the address of a node's metrics for as long as a safety stop keeps that node from starting."""
+    """Serve a ``stopped`` status at the node's metrics address, for as long as a safety stop is in force."""
     status = Status("stopped", stop_in_force(config.directory) or "")
 
     async def check() -> Status:

@@ -38,7 +38,7 @@ class Status:
 
 
 def serving(*faults: str) -> Status:
-    """Return the status of a service that is ready. Any fault that is not empty makes it ``degraded``."""
+    """Return a ready service's status: ``degraded`` if any of these fault messages is non-empty, else ``serving``."""
     if sentence := "; ".join(filter(None, faults)):
         return Status("degraded", sentence, is_ready=True)
     return Status("serving", "it does its work", is_ready=True, is_healthy=True)

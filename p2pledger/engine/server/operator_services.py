@@ -33,7 +33,10 @@ _FOLLOWERS_S: Final = 10.0
 
 
 class Attendant:
-    """Sets the peer's ceilings, and answers the queries ``contacts``, ``health``, ``has_called`` and ``attendance``."""
+    """Applies a node's configured limits to its peer, and answers its operator's queries.
+
+    The queries are ``contacts``, ``health``, ``has_called`` and ``attendance``.
+    """
 
     def __init__(
         self,

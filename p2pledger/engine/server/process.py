@@ -42,7 +42,7 @@ _SETTLED_S: Final = 1.0
 
 
 def prepare_process() -> None:
-    """Adjust a process that runs one node and nothing else."""
+    """Tune a process that runs only one node: its signals, open-file limit, allocator and GIL switch interval."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
     raise_open_files()
     # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of

@@ -45,7 +45,7 @@ __all__ = ["Pruner", "in_background", "prune_directory"]
 
 _BETWEEN_SLICES_S: Final = 0.005
 _MAX_INDEX_WAITS: Final = 10
-"""How many attempts to replace a damaged anchor wait for a stalled index: about five minutes."""
+"""How many times the replacement of a damaged anchor snapshot is put off for a stalled index: about five minutes."""
 
 
 class Pruner:
@@ -74,10 +74,10 @@ class Pruner:
         """Called with the snapshot or block whose damage may have made a proof fail."""
 
     def prune(self) -> int:
-        """Delete what ``keep_blocks``, the snapshots and the holds allow, and return the number of deleted blocks.
+        """Delete the old blocks that ``keep_blocks``, the snapshots and the holds allow, and return their number.
 
-        P2PLedgerError ``pruning_refused`` or ``pruning_waits`` where the proof fails, or a hold leaves nothing to
-        prune. Then nothing is deleted.
+        Raises P2PLedgerError ``pruning_refused`` if the anchor snapshot cannot be proved, and ``pruning_waits`` if a
+        hold leaves nothing to prune. Nothing is deleted in either case.
         """
         store, keep = self._store, self._config.keep_blocks
         if not keep:

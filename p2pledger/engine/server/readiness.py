@@ -55,7 +55,7 @@ class Readiness:
 
 
 def hears_enough(engine: str, validators: Validators, own_key: bytes, heard: set[bytes], degree: int) -> bool:
-    """Apply the rule of ``Readiness`` to the keys of the peers that have reported."""
+    """Return whether the peers in ``heard`` are enough for the node to be ready (see ``Readiness``)."""
     if engine not in AGREEING:
         return bool(heard)
     if degree:

@@ -136,7 +136,7 @@ class Repairer:
         """The number of rows and files written or dropped."""
 
     def _fetch(self, what: str, fetch: Callable[[_Ask], _T]) -> _T:
-        """Return the first answer that ``fetch`` accepts."""
+        """Run ``fetch`` against each peer in turn, and return the first success. Raises NoGoodCopy if all fail."""
         causes = []
         for name in self._peers.names():
             try:

@@ -24,13 +24,13 @@ from p2pledger.primitives.keys import Keypair
 _MIN_BYTES_PER_S: Final = 65_536
 _REST_S: Final = 1.0
 _LONG_REST_S: Final = 30.0
-"""The pauses before a failed peer is asked again: a short one if it was unreachable, a long one if slow or lying."""
+"""How long a peer is skipped after it was too slow or sent invalid data. Other failures cause a shorter pause."""
 
 
 class Sources:
-    """The implementation of ``Peers``, for a thread that runs inside ``opened``.
+    """Lets a repair thread query peers (the interface ``Peers``), while the block of ``opened`` lasts.
 
-    ``addresses`` returns the peers by key.
+    ``addresses`` returns the peers' addresses by key.
     """
 
     def __init__(self, config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal) -> None:

@@ -13,14 +13,14 @@ _MEMORY_FILES: Final = {
     2: ("memory.max", "memory.current", "inactive_file", "active_file"),
     1: ("memory.limit_in_bytes", "memory.usage_in_bytes", "total_inactive_file", "total_active_file"),
 }
-"""By version of control groups: the files of limit and use, and the lines of memory.stat that count caches."""
+"""By cgroup version: the files with the memory limit and usage, then the lines of memory.stat that count caches."""
 _QUOTA_FILES: Final = {2: ("cpu.max",), 1: ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
 """By cgroup version, the files that hold the CPU quota and its period."""
 _CACHE_SHARE: Final = 64
 
 
 class Memory(NamedTuple):
-    """``free_bytes`` includes file caches, which the kernel gives up on demand."""
+    """The free memory and the memory limit. ``free_bytes`` includes file caches, which the kernel frees on demand."""
 
     free_bytes: int
     limit_bytes: int

@@ -154,11 +154,11 @@ class RunningServer:
         await self._driver.deliver([ProbeWanted()])
 
     def now_ms(self) -> int:
-        """The Unix time of the node's clock."""
+        """Return the Unix time by the node's clock, in milliseconds."""
         return self._clock.unix_ms()
 
     def steady_ms(self) -> int:
-        """The time with which the peer is stepped."""
+        """Return the node's monotonic time in milliseconds, which ``Peer.step`` gets as ``now_ms``."""
         return self._clock.now_ms()
 
     async def wait_ready(self) -> int:

@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import BadConfiguration
 
 STOP_FILE: Final = "safety_stop"
 ENDED_FILE: Final = "ended_chain"
-"""The hash of the newest genesis under which this node must not run."""
+"""The name of the file that holds the hash of the newest genesis under which this node must not run."""
 _LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """The stops that are recorded on disk. Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096

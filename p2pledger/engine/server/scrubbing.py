@@ -126,7 +126,7 @@ def _natural(value: object) -> int:
 
 
 class Throttle:
-    """Call it between small steps. It sleeps 49 times as long as they took."""
+    """Limits a thread to 2 % of the time. Call it between small steps, and it sleeps 49 times as long as they took."""
 
     def __init__(self, sleep: Callable[[float], None], clock_s: Callable[[], float] = time.monotonic) -> None:
         self._sleep, self._clock_s = sleep, clock_s
@@ -165,7 +165,7 @@ class Scrubber:
             self.progress = replace(self.progress, next_height=0)
         self._last_height = 0
         self._rows = 0, 0
-        """The table and the rowid at which the check of the indexes goes on."""
+        """Where the check of the indexes resumes: the position in ``INDEXED_TABLES``, and the last rowid checked."""
         self._reports: dict[_Item, None] = {}
         self._logged: set[_Item] = set()
         self._has_unlisted = False
@@ -316,7 +316,7 @@ class Scrubber:
         self._settle(self._store, "file", 0, lambda: None)
 
     def _settle(self, reader: Store, kind: str, item: int | bytes, pause: Callable[[], None]) -> None:
-        """Check one thing, repair it if it is damaged, and keep it among the findings if that fails."""
+        """Check one stored item, and repair it if it is damaged. If the repair fails, list it among the findings."""
         known = next((one for one in self.progress.findings if one.item == (kind, item)), None)
         damage = found = self._check(reader, kind, item, pause)
         cause = ""

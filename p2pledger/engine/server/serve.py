@@ -358,7 +358,7 @@ class OpenNode:
                 )
 
     async def _stored(self, height: int) -> None:
-        """Wait until ``chain.db`` has a final block."""
+        """Wait until the final block at this height is stored in ``chain.db``."""
         while self.store.final_height < height:
             await trio.sleep(_POLL_S)
             with suppress(P2PLedgerError):

@@ -39,7 +39,7 @@ _TEST_MESSAGE: Final = HELLO_TAG + bytes(32)
 
 
 class WatchedSigner(Keypair):
-    """The node key. Sign only in the node's loop."""
+    """A node key in an external signer, which fails fast while that signer is down. Sign only in the node's loop."""
 
     __setattr__ = object.__setattr__  # Unlike a plain key it has a state.
 
@@ -108,7 +108,7 @@ class WatchedSigner(Keypair):
                     returned()
 
     async def _test(self) -> bool:
-        """Return whether the signer signs in time. An absence ends only with a test that began during it."""
+        """Return whether the signer signs in time. It counts as back only if the test began after its failure."""
         was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
         try:
             if was_away:  # Starting the signer and logging in may take longer.

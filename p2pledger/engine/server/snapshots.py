@@ -32,7 +32,7 @@ from p2pledger.primitives.errors import NodeStopped, PeerFault
 __all__ = ["SnapshotWriter", "with_snapshot"]
 
 _IMPORTED_STATES: Final = 3
-"""Most snapshots that are tried before everything is executed again."""
+"""The most snapshots that a starting node tries to load, before it replays all blocks instead."""
 _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
 _MAX_STRETCH: Final = 1.5
@@ -64,7 +64,7 @@ class Schedule:
         self.spread(state_bytes)
 
     def spread(self, state_bytes: int) -> None:
-        """Put off the next snapshot of a large state at random."""
+        """Delay the next snapshot of a large state by a random factor, so that validators do not write at once."""
         self.stretch = 1.0 if state_bytes <= _SMALL_BYTES else random.uniform(1.0, _MAX_STRETCH)
 
 

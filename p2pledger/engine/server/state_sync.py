@@ -53,7 +53,7 @@ _FRAME_BYTES: Final = 12
 _MIB: Final = 1_048_576
 _NOT_ADMITTED: Final = "stranger"
 _PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
-"""Failures that are worth another round."""
+"""The codes of transient failures, after which the peers are asked for a snapshot again."""
 
 
 @dataclass(slots=True)
@@ -252,7 +252,10 @@ class StateSync:
         ]
 
     def _download(self, client: NodeQueries, height: int, size_bytes: int) -> Iterator[bytes]:
-        """The peer's chunks, for a thread. Only the time spent waiting for the peer counts against it."""
+        """Yield a snapshot's chunks from a peer, in a worker thread.
+
+        Only waits for the peer count towards its timeout.
+        """
         cursor, got_bytes, waited_s = 0, 0, 0.0
 
         async def fetch() -> bytes:

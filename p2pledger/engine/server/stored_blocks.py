@@ -15,7 +15,7 @@ from p2pledger.engine.storage.store import Store
 
 
 class StoredBlocks:
-    """The ``BlockSignal`` of ``engine/application.py``. Made inside Trio."""
+    """Tells a node's index when final blocks are stored (the interface ``BlockSignal``). Create it inside Trio."""
 
     def __init__(self, store: Store, driver: Driver) -> None:
         self._store, self._driver = store, driver

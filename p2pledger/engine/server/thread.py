@@ -42,7 +42,7 @@ class JobThread:
         self._thread.join()
 
     async def run(self, job: Callable[[], object]) -> None:
-        """Do a job in the thread, and raise what it raises. A checkpoint."""
+        """Run a job in the thread, wait for it, and propagate its error. This is a Trio checkpoint."""
         await trio.lowlevel.checkpoint_if_cancelled()
         done = trio.Event()
         self.start(job, partial(self._token.run_sync_soon, done.set))

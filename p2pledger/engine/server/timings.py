@@ -89,7 +89,7 @@ def _keep(kept: dict[Hashable, _V], key: Hashable, value: _V) -> None:
 
 
 def read_timing(directory: Path, height: int, block: bytes) -> Timing:
-    """The times of a final block at the node of this directory; all 0 where none are kept."""
+    """Return when the node in this directory accepted, notarised and finalised a block; all 0 if unrecorded."""
     try:
         with (directory / TIMINGS_FILE).open("rb", buffering=0) as file:
             slot = _SLOT.unpack(os.pread(file.fileno(), _SLOT.size, height % _SLOTS * _SLOT.size))

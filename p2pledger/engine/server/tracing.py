@@ -22,7 +22,7 @@ _BUFFER_BYTES: Final = 262_144
 
 
 def clock_us() -> int:
-    """CLOCK_MONOTONIC: one clock for all processes of a machine, which nobody sets."""
+    """Return CLOCK_MONOTONIC in microseconds. All processes of a machine share this clock, and it is never set."""
     return time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1_000
 
 

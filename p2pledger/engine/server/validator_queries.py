@@ -36,7 +36,7 @@ __all__ = ["Exchange", "root_after", "with_contacts"]
 
 _ROUND_S: Final = 0.5
 _ROUNDS_WHILE_MISSING: Final = 10
-"""Rounds between two questions while a validator is not connected."""
+"""The number of polling rounds between two queries for contacts, while some validator is not connected."""
 _ROUNDS_AT_REST: Final = 600
 _PATIENCE_S: Final = 10.0
 _MOST_TOLD: Final = 1_024
@@ -100,7 +100,7 @@ class Exchange:
         return False
 
     def is_introduced(self, key: bytes) -> bool:
-        """Whether this is a contact that the node's state is too old to verify."""
+        """Return whether a key is among the saved contacts, while the node's state is still too old to verify them."""
         return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
 
     def _counts(self, key: bytes) -> bool:

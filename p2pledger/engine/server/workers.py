@@ -55,7 +55,7 @@ class Workers:
         self._is_cancelled = True
 
     def close(self) -> None:
-        """End the threads. It blocks while ``is_busy``."""
+        """End the threads. This blocks until their jobs have finished."""
         for _ in self._threads:
             self._jobs.put(None)
         for thread in self._threads:

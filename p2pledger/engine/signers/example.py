@@ -23,7 +23,7 @@ from nacl.signing import SigningKey
 SIGN_DRAFT = 46
 """The code of ``sign_draft``. It approves operations by their hash, so it could hide any refused operation."""
 ALLOWANCES = {217: 6, 218: 5}
-"""The position of the allowances in deploy_program and call_program."""
+"""By operation code (deploy_program and call_program), the index of the allowances among the operation's fields."""
 
 
 def allowed(operations: list[list[Any]]) -> Counter[str]:
@@ -68,7 +68,7 @@ def limit(text: str) -> tuple[str, int]:
 
 
 def main() -> None:
-    """Answers until its input ends."""
+    """Answer signing requests from standard input until it closes."""
     parser = argparse.ArgumentParser(description="An external signer for p2pledger.")
     parser.add_argument("key_file", type=Path)
     parser.add_argument("--refuse", type=int, action="append", default=[], metavar="CODE", help="an operation's code")

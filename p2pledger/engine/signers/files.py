@@ -18,7 +18,7 @@ PROTECTED_SCHEMA: Final = "p2pledger.key/2"
 
 
 def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dict[str, Any]:
-    """Return the file's content: how to reach an external key if there is no passphrase, else the encrypted key."""
+    """Return a key file's fields: the key encrypted with ``passphrase``, or without one, an external key's location."""
     from p2pledger.engine.signers.encrypted import encrypt
     from p2pledger.engine.signers.external import ExternalSigner
     from p2pledger.engine.signers.hardware import Pkcs11Key

@@ -30,12 +30,12 @@ _FAILURES: Final = {
     "key_exists": ("token {token!r} already has a key with the label {label!r}", "Choose another label"),
     "token_failed": ("token {token!r} failed", "Check the device, then try: p2pledger keys check FILE"),
 }
-"""By code, the message and its hint."""
+"""The error message and the hint for each failure code of the PKCS#11 driver."""
 
 _accepted: Final[dict[Pkcs11Token, str]] = {}
 """Typed PINs that were right, so that a command with several keys in one token asks only once."""
 _logins: Final[dict[Pkcs11Token, threading.Lock]] = {}
-"""Keys of one token log in one after another, so that only the first one tries a wrong PIN."""
+"""A lock for each token. Its keys log in one after another, so that only the first can try a wrong PIN."""
 
 
 @dataclass(frozen=True, slots=True)

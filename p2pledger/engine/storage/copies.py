@@ -49,7 +49,7 @@ def checked_height(directory: Path, may_be_damaged: Callable[[int | bytes], bool
 
 
 def _item_of(chain: Connection, table: Table, row: Sequence[Column]) -> int | bytes:
-    """The digest of a batch, or the height of the final block to which a row belongs; else 0."""
+    """Return the item to which a row belongs: a batch's digest, a final block's height, or 0 for neither."""
     item = row[0] if table in (BATCHES, FINALS, RECEIPTS) else 0
     if table in (BLOCKS, CERTIFICATES):
         [item] = chain.row("SELECT height FROM finals WHERE block = ?", (row[0 if table is BLOCKS else 3],)) or (0,)

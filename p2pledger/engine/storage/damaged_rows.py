@@ -50,7 +50,7 @@ _FOUND_BY_BLOCK: Final = {
     CERTIFICATES.name: "SELECT 1 FROM certificates INDEXED BY certificates_by_block "
     "WHERE block = one.block AND kind = one.kind AND +rowid = one.rowid",
 }
-"""A search for the row ``one`` in a table's second index."""
+"""By table, the SQL that looks up the row aliased as ``one`` through the table's index on blocks."""
 _CHUNK_ROWS: Final = 64
 _MAX_WHY_BYTES: Final = 1_024
 
@@ -74,7 +74,7 @@ def wanted_rebuild(directory: Path) -> str:
 
 
 def lack_of_room(directory: Path) -> str:
-    """Return a sentence if the disk has no room for a rebuilt ``chain.db`` beside the old one, and for it to grow."""
+    """Return an error message if the disk lacks room to rebuild ``chain.db`` with an eighth to spare, else ""."""
     with translated(CHAIN_FILE):
         missing_bytes = (directory / CHAIN_FILE).stat().st_size * 9 // 8 - shutil.disk_usage(directory).free
     if missing_bytes <= 0:

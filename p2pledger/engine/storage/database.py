@@ -185,7 +185,7 @@ class Connection:
             return self._sqlite.execute(sql, values).fetchall()
 
     def row(self, sql: str, values: Sequence[Column] = ()) -> tuple[Column, ...] | None:
-        """The first row of a statement, if there is one."""
+        """Run an SQL statement and return its first row, or None."""
         with self.lock:
             try:
                 found: tuple[Column, ...] | None = self._sqlite.execute(sql, values).fetchone()
@@ -251,11 +251,11 @@ class Connection:
                 raise
 
     def begin(self) -> None:
-        """Begin a transaction, to ``end`` or ``undo``. The caller holds the lock."""
+        """Begin a transaction, which ``end`` commits or ``undo`` rolls back. The caller holds the lock."""
         self.run("BEGIN IMMEDIATE")
 
     def end(self) -> None:
-        """Make the transaction durable: returns when it is synced."""
+        """Commit the transaction, and return once it is synced to disk."""
         self.run("COMMIT")
 
     def undo(self) -> None:
@@ -321,7 +321,7 @@ class Connection:
         return value
 
     def has_meta(self, name: str) -> bool:
-        """Whether an entry exists, damaged or not."""
+        """Return whether the table ``meta`` has an entry with this name, even a damaged one."""
         return self.row("SELECT 1 FROM meta WHERE name = ?", (name,)) is not None
 
     def set_meta(self, name: str, value: bytes) -> None:

@@ -31,7 +31,7 @@ class DigestFilter:
             self.load_page()
 
     def load_page(self) -> None:
-        """Add some more of the stored and the pruned batches, if any are left."""
+        """Load the next page of stored or pruned batch digests into the filter, if any are left."""
         if not self._unread:
             return
         table, rows = self._unread[0], []

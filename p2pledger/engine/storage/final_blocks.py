@@ -32,7 +32,7 @@ class Finals:
         self._chain.close()
 
     def newest(self) -> int:
-        """The height of the newest final block; 0 if there is only the genesis."""
+        """Return the height of the newest final block; 0 if there is only the genesis."""
         row = self._chain.row("SELECT max(height) FROM finals")
         return 0 if row is None else row[0] or 0
 
@@ -42,7 +42,7 @@ class Finals:
         return max(logged, self.newest())
 
     def first(self) -> int:
-        """The height of the oldest block that is kept."""
+        """Return the height of the oldest block that is kept."""
         return number_in(self._chain, "base") or 1
 
     def anchor(self) -> int:
@@ -50,14 +50,14 @@ class Finals:
         return number_in(self._chain, "anchor")
 
     def turns(self) -> list[bytes]:
-        """The encoded proofs of the validators from epoch 2 on, up to the first that is missing."""
+        """Return the encoded validator-set proofs from epoch 2 on, up to the first that is missing."""
         found: list[bytes] = []
         while turn := self._chain.meta(turn_name(len(found) + 2)):
             found.append(turn)
         return found
 
     def block_id(self, height: int) -> bytes | None:
-        """The identifier of the final block of a height."""
+        """Return the id of the final block at a height; None if that block is pruned or not final yet."""
         with self._reporting(height):
             newest, row = self.newest(), self._chain.row(FINALS.select + "WHERE height = ?", (height,))
             if row is None and self.first() <= height <= newest:
@@ -65,7 +65,7 @@ class Finals:
             return None if row is None else FINALS.open(row)[1]
 
     def height_of(self, block: bytes) -> int | None:
-        """The height of a final block, by its identifier; None where no final block has it."""
+        """Return the height of the final block with this id, or None."""
         row = self._chain.row(FINALS.select + "WHERE block = ?", (block,))
         return None if row is None else FINALS.open(row)[0]
 
@@ -75,14 +75,14 @@ class Finals:
         return [(height, block) for height, block, _ in map(FINALS.open, rows)]
 
     def certificate(self, kind: int, block: bytes) -> bytes | None:
-        """The certificate of this kind (``VoteKind``) for a block; None where none is stored."""
+        """Return a block's certificate of this kind (a ``VoteKind``); None if none is stored."""
         row = self._chain.row(CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block, int(kind)))
         if row is not None and not CERTIFICATES.is_intact(row):
             report_damage(self._directory, self.height_of(block) or 0)
         return None if row is None else CERTIFICATES.open(row)[4]
 
     def block(self, height: int) -> bytes:
-        """The bytes of the final block of a height, which must be there."""
+        """Return the bytes of the final block at a height. Raises Pruned or StorageFailed if it is missing."""
         with self._reporting(height):
             row = self._chain.row(BLOCKS.select + "WHERE id = (SELECT block FROM finals WHERE height = ?)", (height,))
             if row is None:
@@ -93,7 +93,7 @@ class Finals:
             return data
 
     def batch(self, digest: bytes) -> bytes:
-        """A signed batch of a final block."""
+        """Return a final block's signed batch by its digest. Raises Pruned or StorageFailed if it is missing."""
         with self._reporting(digest):
             row = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
             if row is None:
@@ -105,7 +105,7 @@ class Finals:
 
     @contextmanager
     def _reporting(self, item: int | bytes) -> Iterator[None]:
-        """Ask the node to repair a height or a batch that cannot be read."""
+        """Ask the node for a repair if the ``with`` block fails to read this height or batch."""
         try:
             yield
         except (DamagedStore, StorageFailed):

@@ -52,7 +52,7 @@ _Row = tuple[Column, ...]
 _PROVISIONAL: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
 """Kinds of certificates that are not needed once a later view is final."""
 _PROVED_EVERY: Final = 64
-"""Epochs between two updates of ``PROVED_NAME``."""
+"""The number of epochs between updates of the stored epoch up to which all validator-set proofs are present."""
 
 
 def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:

@@ -24,7 +24,10 @@ _HOLD_FILE: Final = "hold.json"
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """``holder`` describes the reader for messages. Deleting ``path`` releases the hold."""
+    """A reader's claim that keeps the blocks from ``height`` on from being pruned.
+
+    ``holder`` describes the reader for messages. Deleting ``path`` releases the hold.
+    """
 
     holder: str
     height: int

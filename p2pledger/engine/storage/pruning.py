@@ -32,7 +32,7 @@ _AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
 
 
 def number_in(file: Connection, name: str) -> int:
-    """The number that an entry of ``meta`` begins with; 0 if there is none."""
+    """Return the number in the first 8 bytes of an entry of the table ``meta``; 0 if the entry is absent."""
     return from_u64((file.meta(name) or b"")[:8])
 
 

@@ -168,7 +168,7 @@ class LogWriter:
             data, offset = data[written:], offset + written
 
     def used_bytes(self, transferred: Cursor) -> int:
-        """The part of the ring between a position and the end of the log."""
+        """Return the bytes of the ring that hold entries after the position ``transferred``."""
         return (self.end.offset - transferred.offset) % (self.size_bytes - PAGE_BYTES)
 
     def has_room(self, data_bytes: int, transferred: Cursor) -> bool:
@@ -210,7 +210,7 @@ class LogReader:
         return header[1:] if header is not None and header[0] == self.log_id else None
 
     def entries_after(self, cursor: Cursor) -> Iterator[Entry]:
-        """The entries that follow a position without a gap; none if it is a position in another log."""
+        """Yield the consecutive intact entries after a position; none if the position belongs to another log."""
         while cursor.log_id == self.log_id:
             for offset in (cursor.offset, PAGE_BYTES):
                 header = self._header_at(offset)
@@ -226,14 +226,14 @@ class LogReader:
             yield Entry(cursor, final_height, data)
 
     def highest_sequence(self) -> int:
-        """The highest sequence number in any header, whether or not its entry is whole; 0 if there is none."""
+        """Return the highest sequence number in any entry's header, even of a torn entry; 0 if there is none."""
         headers = map(self._header_at, range(PAGE_BYTES, self.size_bytes, PAGE_BYTES))
         return max((header[0] for header in headers if header is not None), default=0)
 
 
 @contextmanager
 def reading_log(directory: Path) -> Iterator[LogReader | None]:
-    """The log of a directory; None if the file is missing or empty. StorageFailed or UnknownFormat."""
+    """Open a directory's record log; None if it is missing or empty. Raises StorageFailed or UnknownFormat."""
     with translated(LOG_FILE):
         try:
             file = os.open(directory / LOG_FILE, os.O_RDONLY | os.O_CLOEXEC)
@@ -250,6 +250,6 @@ def reading_log(directory: Path) -> Iterator[LogReader | None]:
 
 
 def untransferred(directory: Path, chain: Connection) -> list[Entry]:
-    """The entries that ``chain.db`` lacks. The node may be running."""
+    """Return the record log's entries that ``chain.db`` lacks. The node may be running."""
     with reading_log(directory) as log:
         return [] if log is None else list(log.entries_after(Cursor.stored_in(chain)))

@@ -52,13 +52,19 @@ SQLite deletes one that it finds empty, even when only reading.
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
-"""The most unreadable windows in a row. Their spacing doubles after every 64, so the last lies beyond all rows."""
+"""The most consecutive unreadable rowid ranges after which a table's salvage ends.
+
+Their spacing doubles after every 64, so the last one lies beyond all rows.
+"""
 
 
 def open_salvaging(
     directory: Path, *, network_id: bytes, node_key: bytes, name: str, fresh: bool, has_peers: bool
 ) -> Store:
-    """``Store.open`` for a node that repairs itself. Without peers, a ``chain.db`` with nothing readable is refused."""
+    """Open a store like ``Store.open``, but set damaged files aside and rebuild ``chain.db`` from its readable rows.
+
+    Without peers, a ``chain.db`` with nothing readable is refused.
+    """
     notes: list[str] = []
     salvaged: set[str] = set()
     if (directory / _FINISHED).exists():

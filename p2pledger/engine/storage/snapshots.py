@@ -100,7 +100,10 @@ def _chunks(file: IO[bytes], path: Path, saw: Callable[[bytes], None] = lambda d
 
 
 def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tuple[bytes, int]:
-    """The chunk at a cursor (0 for the first; empty at the end), and the next cursor. DamagedStore if none is there."""
+    """Return a snapshot's chunk at a cursor, and the next cursor. The first cursor is 0, and the end an empty chunk.
+
+    Raises DamagedStore if no valid chunk is there.
+    """
     file.seek(_CHUNKS_AT + cursor)
     length, expected = _CHUNK.unpack(_read(file, _CHUNK.size, path))
     if length > most_bytes:
@@ -122,7 +125,7 @@ class Snapshot:
     chunk_count: int
 
     def rows(self) -> Iterator[bytes]:
-        """The chunks in the order in which they were written. DamagedStore if the file changed meanwhile."""
+        """Yield the snapshot's chunks in order. Raises DamagedStore if the file has changed since it was checked."""
         try:
             with self.path.open("rb") as file:
                 file.seek(_CHUNKS_AT)
@@ -147,7 +150,7 @@ class Snapshots:
         return self.directory / (_name(height) + _SUFFIX)
 
     def remove_old(self) -> None:
-        """Deletes all but the newest ones and the anchor."""
+        """Delete all snapshots except the newest ``keep`` and the anchor."""
         for old in self.paths()[self._keep :]:
             if not self.anchor_height or old != self.path_of(self.anchor_height):
                 old.unlink()

@@ -94,13 +94,16 @@ from p2pledger.primitives.errors import P2PLedgerError
 __all__ = ["Recovered", "Store", "StoredBlock", "newest_block_of", "verify_directory"]
 
 _NEWEST: Final = 16
-"""Final blocks whose rows are read at start."""
+"""The number of newest final blocks whose rows are read when the store is opened."""
 _LINKED: Final = 4_096
-"""Final blocks whose links are checked at start."""
+"""The number of newest final blocks whose parent links are checked when the store is opened."""
 _NEWEST_VOTES: Final = 8_192
-"""Votes that are checked at start. A node acts only on those since its newest final block, which ``load`` checks."""
+"""The number of newest votes that are checked when the store is opened.
+
+A node acts only on the votes since its newest final block, which ``load`` checks.
+"""
 _CHECKED_PAGES: Final = 8_192
-"""Largest file whose pages are checked at start (32 MiB)."""
+"""The size in pages (32 MiB) of the largest file whose structure is checked when the store is opened."""
 _CHUNK: Final = 64
 """The number of final blocks in one read of a long range, so that other readers do not wait long."""
 
@@ -174,7 +177,7 @@ class Store:
         notes: tuple[str, ...],
         may_vote: bool,
     ) -> None:
-        """Use ``open``."""
+        """Wrap the open files of a store. Callers use ``open`` instead."""
         self._lock = lock
         self._chain = chain
         self._reader = reader
@@ -185,10 +188,10 @@ class Store:
         self.directory = directory
         self.notes = notes
         self.knows_votes = may_vote
-        """Whether the vote log was never lost. ``may_vote`` also needs a chain that reaches its pruned votes."""
+        """Whether the vote log was never lost. For ``may_vote``, the chain must also have passed all pruned votes."""
         self._proved_epoch = pruning.number_in(chain, PROVED_NAME) or 1
         self.first_height = pruning.number_in(chain, "base") or 1
-        """The oldest final block that is kept."""
+        """The height of the oldest final block that is kept."""
         self.anchor_height = pruning.number_in(chain, "anchor")
         """The height of the snapshot that replaces the pruned blocks; 0 in an archive."""
         self.joined_height = pruning.number_in(chain, "joined")
@@ -427,7 +430,7 @@ class Store:
         self._writer.keep_transferring()
 
     def hurry_final(self) -> None:
-        """Transfer the next final block without a pause, or the one that waits for a transfer now."""
+        """Move the pending or the next final block from the record log into ``chain.db`` without the usual pause."""
         self._writer.hurry_final()
 
     def on_final_stored(self, announce: Callable[[], None]) -> None:
@@ -464,7 +467,7 @@ class Store:
         self.review_votes()
 
     def review_votes(self) -> None:
-        """Set ``may_vote`` for the newest final block. Only before the node runs."""
+        """Recompute ``may_vote`` from the newest final block. Call it only before the node runs."""
         self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
 
     def move_anchor(self, height: int) -> None:
@@ -498,7 +501,7 @@ class Store:
         return 0 if data is None else Block.decode(data).header.view
 
     def is_pruned(self, digest: bytes) -> bool:
-        """Whether a block that was deleted here has ordered this batch."""
+        """Return whether this batch belonged to a block that has been pruned."""
         if not self.anchor_height or self._was_never_stored(digest):
             return False
         return bool(self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
@@ -508,11 +511,11 @@ class Store:
         return digests is not None and not digests.may_contain(digest)
 
     def turn(self, epoch: int) -> bytes | None:
-        """The encoded proof of the validators of an epoch."""
+        """Return the encoded validator-set proof of an epoch, or None."""
         return self._reader.meta(turn_name(epoch))
 
     def proved_epoch(self) -> int:
-        """The last epoch up to which no validator-set proof is missing."""
+        """Return the last epoch up to which no validator-set proof is missing."""
         with self._reader.lock:
             while self._reader.has_meta(turn_name(self._proved_epoch + 1)):
                 self._proved_epoch += 1
@@ -566,7 +569,7 @@ class Store:
         return last, epochs
 
     def final_id(self, height: int) -> bytes | None:
-        """The identifier of a final block, from its own entry or its child's; None if both are damaged or missing."""
+        """Return a final block's id, from its own row or its child's; None if both are damaged or missing."""
         for row in self._reader.rows(FINALS.select + "WHERE height IN (?, ?) ORDER BY height", (height, height + 1)):
             if FINALS.is_intact(row):
                 block_id: bytes = row[1] if row[0] == height else row[2]
@@ -574,7 +577,7 @@ class Store:
         return None
 
     def height_of(self, block_id: bytes) -> int | None:
-        """The height of a final block."""
+        """Return the height of the final block with this id, or None."""
         row = self._reader.row("SELECT height FROM finals WHERE block = ?", (block_id,))
         return None if row is None else int(row[0])
 
@@ -586,7 +589,7 @@ class Store:
         return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
 
     def keeps(self, height: int) -> bool:
-        """Whether the block of a height should be there. Waits for a slice of pruning that has already deleted it."""
+        """Return whether a height is within the kept final blocks. It first waits for a running deletion to end."""
         with self._reader.lock:
             return self.first_height <= height <= self.final_height
 
@@ -681,7 +684,7 @@ class Store:
         )
 
     def blocks(self, from_height: int, to_height: int) -> Iterator[StoredBlock]:
-        """Final blocks of ``from_height`` to ``to_height``, both included, upwards, as far as there are any."""
+        """Yield the stored final blocks from ``from_height`` to ``to_height`` inclusive, in ascending order."""
         while from_height <= to_height:
             last = min(to_height, from_height + _CHUNK - 1)
             chunk = []
@@ -698,11 +701,11 @@ class Store:
                 return
 
     def block_at(self, height: int) -> StoredBlock | None:
-        """The final block of a height."""
+        """Return the final block at a height, or None."""
         return next(self.blocks(height, height), None)
 
     def final_block(self, height: int) -> bytes | None:
-        """The bytes of the final block of a height. Damage to its certificate does not matter here."""
+        """Return the bytes of the final block at a height, or None. Its certificate is not read, and may be damaged."""
         with self._one_moment() as chain:
             row = chain.row(FINALS.select + "WHERE height = ?", (height,))
             return None if row is None else _block(self._block_row(chain, FINALS.open(row)[1])).data
@@ -713,7 +716,7 @@ class Store:
         return None if row is None else _block(row).data
 
     def block(self, block_id: bytes) -> StoredBlock | None:
-        """A block, final or not, by its id."""
+        """Return the block with this id, final or not; None if it is not stored."""
         row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
         if row is None:
             return None
@@ -728,7 +731,7 @@ class Store:
         return None if row is None else _batch(row).data
 
     def receipts(self, height: int) -> ReceiptsRecord | None:
-        """The outcome of a final block, if it was kept."""
+        """Return the receipts of the final block at a height; None if they are not stored."""
         row = self._reader.row(RECEIPTS.select + "WHERE height = ?", (height,))
         return None if row is None else ReceiptsRecord(*RECEIPTS.open(row))
 
@@ -752,7 +755,7 @@ class Store:
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
 
     def finalisation_after(self, epoch: int, view: int) -> CertificateRecord | None:
-        """The first finalisation of an epoch in the 256 views after this one."""
+        """Return an epoch's first stored finalisation within the 256 views after ``view``, or None."""
         sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"
         row = self._reader.row(sql, (int(VoteKind.FINALISE), to_u64(view), to_u64(view + 256), to_u64(epoch)))
         return None if row is None else _certificate(row)
@@ -765,7 +768,7 @@ class Store:
 
 @contextmanager
 def _replayed_copy(directory: Path) -> Iterator[Path]:
-    """A temporary copy of a crashed node's databases, with the records of its log in them."""
+    """Yield a temporary copy of a crashed node's databases, into which its record log has been replayed."""
     with ExitStack() as stack:
         try:
             copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
@@ -799,7 +802,7 @@ def _newest_with(
 
 
 def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> bytes | None:
-    """The newest final block in a directory that no node has open; None if there is none. Nothing in it changes.
+    """Return the newest final block of a stopped node's directory, or None. Nothing is written.
 
     Without ``is_final``, the newest of the blocks that are stored and not final yet. Raises DirectoryInUse,
     DamagedStore, UnknownFormat or StorageFailed.

@@ -82,12 +82,12 @@ def turn_name(epoch: int) -> str:
 
 
 def repeated_name(digest: bytes) -> str:
-    """The entry of ``meta`` that keeps a batch from being pruned, since two final blocks may order it."""
+    """Return the name of the ``meta`` entry that keeps a batch from pruning because two final blocks may order it."""
     return f"repeated {digest.hex()}"
 
 
 def checksum(table: str, columns: Sequence[Column]) -> bytes:
-    """8 bytes over a table's name and a row's columns; each column goes in with its type and length."""
+    """Return the 8-byte checksum of a table's name and a row's columns, including each column's type and length."""
     parts = [table.encode()]
     for column in columns:
         if type(column) is bytes:
@@ -124,7 +124,7 @@ def damage(file: str, table: str, what: str, why: str) -> DamagedStore:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """One table: its columns without the checksum, the first ``key_width`` of them the key."""
+    """The definition of an SQLite table. ``columns`` omits the checksum, and its first ``key_width`` form the key."""
 
     file: str
     name: str

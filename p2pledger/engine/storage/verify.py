@@ -32,7 +32,7 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["Finding", "block_of", "findings_of"]
 
 _CHUNK_ROWS: Final = 64
-"""Rows read at once: a batch may have 256 KiB, and writers of the same connection wait."""
+"""The number of rows read at once. It is small because a batch may have 256 KiB, and writers wait meanwhile."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ def decoded_block(columns: Sequence[Column]) -> Block:
 
 
 def findings_of(connection: Connection) -> Iterator[Finding]:
-    """All findings of one file, table by table."""
+    """Yield the faults found in one database file, table by table."""
     for table in connection.kind.tables:
         try:
             yield from _table_findings(connection, table)
@@ -116,7 +116,7 @@ def _described(connection: Connection, table: Table, row: Sequence[Column]) -> s
 
 
 def _orderer(connection: Connection, digest: Column) -> Block | None:
-    """The block that orders a batch, found by reading all blocks: only damaged batches are looked up."""
+    """Return the block that includes a batch, or None. It reads all blocks, but runs only for damaged batches."""
     for rows in connection.walk(BLOCKS, _CHUNK_ROWS):
         for numbered in rows:
             try:

@@ -68,7 +68,7 @@ _FALLBACK_VIEWS: Final = 256
 With few validators, one cut link would fail a collector in every rotation.
 """
 _COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
-"""[D] For each kind of vote, the offsets of the later views whose leaders collect it."""
+"""[D] For each kind of vote, which leaders collect it: 1 means the next view's leader, and 2 the one after."""
 
 
 class Simplex(Engine):
@@ -174,7 +174,7 @@ class Simplex(Engine):
 
     @property
     def final(self) -> BlockRef:
-        """The last block that was handed over as final."""
+        """The last block that was reported to the node as final."""
         return self._tree.final
 
     @property
@@ -199,7 +199,7 @@ class Simplex(Engine):
 
     @property
     def has_ended(self) -> bool:
-        """Whether the last block of the epoch is final: this engine votes no more, ``succeed`` makes the next one."""
+        """Whether the epoch's last block is final. This engine then stops voting, and ``succeed`` creates the next."""
         return self._ended
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
@@ -230,7 +230,7 @@ class Simplex(Engine):
         self._signer, self._withholds = None, True
 
     def release_votes(self) -> None:
-        """Vote from the next step on, also to finalise the views that were notarised meanwhile."""
+        """Resume voting from the next step on. This includes finalise votes for the views notarised meanwhile."""
         self._signer, self._withholds = self._seat, False
         recent = range(max(self._rounds.final_view + 1, self._view - self._window), self._view)
         self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
@@ -260,7 +260,7 @@ class Simplex(Engine):
         return not self._ended and bool(self._unlinked or self._tree.missing)
 
     def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
-        """The engine of the next epoch, not started yet. It gets the data that this one kept for it.
+        """Return the next epoch's engine, not yet started, with the data that this engine has kept for it.
 
         That data is this node's recovered votes, early messages, whether the node has work, and the certificate
         that ended this epoch.
@@ -649,7 +649,7 @@ class Simplex(Engine):
     # --- certificates -----------------------------------------------------------------------------------------------
 
     def _count(self, view: int, kind: VoteKind, block: bytes) -> None:
-        """Makes the certificate once the votes for it reach the quorum."""
+        """Build and accept a certificate if the votes for this kind and block have reached a quorum."""
         held = self._rounds.get(view)
         if held is None or kind in held.certificates:
             return
@@ -726,7 +726,7 @@ class Simplex(Engine):
         insort(self._unshared, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
 
     def _share(self) -> None:
-        """[D] Pass on the certificates that are due and still the newest."""
+        """[D] Forward the scheduled certificates that are due, unless newer ones have superseded them."""
         due = [certificate for at_ms, certificate in self._unshared if at_ms <= self._now_ms]
         self._unshared = [entry for entry in self._unshared if entry[0] > self._now_ms]
         for certificate in due:
@@ -734,7 +734,10 @@ class Simplex(Engine):
                 self._pass_on(certificate)
 
     def _pass_on(self, certificate: Certificate) -> None:
-        """[D] A validator whose votes are suspended stays quiet, or the others would wait in each of its views."""
+        """[D] Broadcast a certificate, unless this validator's voting is suspended.
+
+        Its peers would otherwise take it to be alive, and wait for a full timeout in each view that it leads.
+        """
         if self._signer == self._seat:
             self._out.append(Broadcast(certificate))
 
@@ -815,7 +818,7 @@ class Simplex(Engine):
             self._count(vote.view, VoteKind.NULLIFY, ZERO_HASH)
 
     def _propose(self) -> bool:
-        """[P1] Asks the node for a block, if this validator leads the view and there is something to do.
+        """[P1] Ask the node for a block, if this validator leads the view and there is work.
 
         If the node has work, it asks at once. If the block would only finalise a notarised parent, it first waits for
         that parent's finalise votes; otherwise an idle network would never stop making empty blocks.
@@ -894,7 +897,7 @@ class Simplex(Engine):
         return self._tree.linked.get(parent) if right else None
 
     def _base(self) -> bytes:
-        """Return the block of the final view, whether or not it was delivered to the node."""
+        """Return the id of the newest finalised block, even if that block has not been reported to the node yet."""
         return self.final.id if self._final_certificate is None else self._final_certificate.block
 
     def _constants_right(self, header: Header) -> bool:
@@ -939,9 +942,10 @@ class Simplex(Engine):
                 self._out.append(WantBlock(name, tuple(key for key in keys if key != self._own_key)))
 
     def _is_newest(self, certificate: Certificate) -> bool:
-        """Return whether this node would send the same certificate. Its sender is not behind, and gets no reply.
+        """Return whether a certificate matches one of this node's newest, which shows that its sender is not behind.
 
-        Otherwise two nodes would answer each other forever over a link that is slower than the rate limit.
+        Such a sender gets no reply. Otherwise two nodes would answer each other forever over a link that is slower than
+        the rate limit.
         """
         said = certificate.kind, certificate.view, certificate.block
         return any((own.kind, own.view, own.block) == said for own in self.newest_certificates())
@@ -1004,7 +1008,7 @@ class Simplex(Engine):
     # --- clocks -----------------------------------------------------------------------------------------------------
 
     def _has_work(self) -> bool:
-        """Whether anything is unfinished."""
+        """Return whether the node has work, a block is pending, or more than f validators want to leave the view."""
         if self._node_has_work or self._rounds.unfinished:
             return True
         held = self._rounds.get(self._view)
@@ -1021,11 +1025,11 @@ class Simplex(Engine):
         return weight - own > self._faulty
 
     def _view_began_ms(self) -> int:
-        """When the view's timer started: on entering it, or when work came."""
+        """Return when the view's timer started: on entering the view, or when work arrived if that was later."""
         return max(self._entered_ms, self._now_ms if self._work_since_ms is None else self._work_since_ms)
 
     def _view_deadline_ms(self) -> int | None:
-        """When this validator votes to nullify; None without work, or when it has voted to nullify or finalise."""
+        """Return when the view times out; None without work, or after this validator's nullify or finalise vote."""
         if self._signer is None or self._work_since_ms is None:
             return None
         held = self._rounds.get(self._view)
@@ -1038,7 +1042,7 @@ class Simplex(Engine):
         return self._view_began_ms() + pace.timeout_ms
 
     def _build_at_ms(self) -> int:
-        """When a leader proposes a block even if its node has nothing to put into it."""
+        """Return the time at which the leader proposes a block even if that block is empty."""
         held, below = self._rounds.get(self._view), self._rounds.get(self._view - 1)
         grace_ms = self._pace.grace_ms
         if held is not None and held.build_declined_ms is not None:

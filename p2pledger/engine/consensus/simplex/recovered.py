@@ -49,7 +49,7 @@ class Recovered:
         return cls(final, tuple(votes), tuple(certificates), tuple(blocks))
 
     def after(self, final: BlockRef, epoch: int) -> Recovered:
-        """Return the part for ``epoch`` and later epochs, for the engine that starts from ``final``."""
+        """Return the recovered records of ``epoch`` and later epochs, for the engine that starts from ``final``."""
         return Recovered(
             final,
             tuple(vote for vote in self.votes if vote.epoch >= epoch),

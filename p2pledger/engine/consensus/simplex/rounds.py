@@ -39,7 +39,7 @@ class Round:
     verdict: bool | None = None
     """Whether the proposal may be voted for; None while unknown."""
     build_asked: bytes | None = None
-    """The parent on which the node is building."""
+    """The id of the parent on which the node was asked to build a block; None if no request is pending."""
     build_declined_ms: int | None = None
     """When the node last said that there was nothing to build."""
     nullify_asked: bool = False
@@ -101,9 +101,10 @@ class Rounds:
                 held.tally.clear()
 
     def best_parent(self, view: int, base: bytes, linked: Container[bytes]) -> tuple[bytes | None, Views | None]:
-        """[P1] The highest notarised block below ``view`` above which every view is nullified, if it is linked.
+        """[P1] Return the parent for a proposal in ``view``, or None, and the views whose certificates are missing.
 
-        ``base`` is the block of the final view. The second value names views in doubt, if there are any.
+        The parent is the highest notarised block in ``linked`` above which every view is nullified. ``base`` is the
+        block of the final view.
         """
         missing: list[int] = []
         for below in range(view - 1, self.final_view, -1):
@@ -123,8 +124,8 @@ class Rounds:
         """[P3] Whether a block of ``view`` may extend ``parent``, which must be notarised, with the views between
         nullified.
 
-        The second value names views in doubt: either nullifications are missing, or the parent's notarisation, perhaps
-        of a view that is nullified as well.
+        The second value is the range of views with missing certificates: either nullifications, or the parent's
+        notarisation, perhaps of a view that is nullified as well.
         """
         missing: list[int] = []
         for below in range(view - 1, self.final_view, -1):

@@ -43,7 +43,8 @@ class Pace:
         self._cap_ms = cap_ms
         self._nullified_streak = self._last_view_ms = 0
         self.timeout_ms = self._doubled_ms()
-        """[P2] The paper's 3 Delta; [D] doubled for each view nullified in a row, up to the cap."""
+        """The view timeout: [P2] 3 Delta in the Simplex paper, [D] doubled for each view nullified in a row, to a cap.
+        """
         self.interval_ms = max(1, base_ms // 2)
         """The minimum time between two catch-up replies to one peer, and before the first resend."""
         self.share_ms = max(1, base_ms // 20)
@@ -59,7 +60,7 @@ class Pace:
 
     @property
     def grace_ms(self) -> int:
-        """How long finalise votes may still arrive before an empty block is made to get its parent final."""
+        """How long a leader waits for its parent's finalise votes before it proposes an empty block to finalise it."""
         return self.timeout_ms // 4
 
     def resend_pause_ms(self, resends: int) -> int:

@@ -63,7 +63,7 @@ class Tree:
         return (BlockRecord(block.id, header.height, header.view, header.parent, block.encode()),)
 
     def connect(self, certificate: Certificate) -> Link:
-        """Links a certified block with those of its ancestors that are not linked yet, if all are here.
+        """Link a certified block and its unlinked ancestors to the tree. If one is absent, record it as missing.
 
         ``_deepest`` remembers the lowest known ancestor, so that fetching a long chain block by block costs one step
         for each block.
@@ -88,7 +88,7 @@ class Tree:
         return Link(path)
 
     def path(self, name: bytes, stop: Container[bytes]) -> tuple[Block, ...]:
-        """The known blocks from above the first ancestor in ``stop`` up to this one."""
+        """Return the block with the id ``name`` and its ancestors, oldest first, after the nearest one in ``stop``."""
         path: list[Block] = []
         while name not in stop:
             path.append(self._blocks[name])

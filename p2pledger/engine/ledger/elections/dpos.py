@@ -74,7 +74,7 @@ _LAST_EPOCH: Final = engine_key(5)
 
 @dataclass(frozen=True, slots=True)
 class Delegate:
-    """A delegate's key, and in one epoch the blocks that it made, the slots that it missed, the secrets it withheld."""
+    """A delegate's key and its record in one epoch: the counts of blocks made, slots missed and secrets withheld."""
 
     key: bytes
     made: int = 0
@@ -102,7 +102,7 @@ def suspended(records: Sequence[Delegate]) -> tuple[bytes, ...]:
 
 
 def shuffled(keys: Sequence[bytes], seed: bytes, round_number: int) -> tuple[bytes, ...]:
-    """The keys in the order of a round: every order is as likely as any other."""
+    """Return the keys shuffled for a round, deterministically from the seed. Every order is equally likely."""
     order, words = list(keys), _words(seed + round_number.to_bytes(8, "big"))
     for last in range(len(order) - 1, 0, -1):
         choices = last + 1
@@ -134,9 +134,9 @@ class Schedule:
     delegates: tuple[Delegate, ...]
     """The delegates of ``epoch``, sorted by key, with their records in it."""
     commitments: tuple[tuple[int, bytes, bytes], ...]
-    """(round, key, commitment), not opened yet."""
+    """The commitments whose secrets are not revealed yet, as (round, delegate's key, commitment)."""
     revealed: tuple[tuple[bytes, bytes], ...]
-    """(key, secret), opened in the round of ``slot``."""
+    """The secrets revealed in the round of the newest block, as (delegate's key, secret)."""
     parameters: Parameters
     _state: Readable = field(repr=False, compare=False)
     _elected: list[bytes] = field(default_factory=list, repr=False, compare=False)
@@ -158,7 +158,7 @@ class Schedule:
 
     @property
     def next_seed(self) -> bytes:
-        """The seed of the rounds after this one, if no block in this round follows."""
+        """The seed that will shuffle later rounds, assuming that the current round gets no further block."""
         return tagged_hash(SEED_TAG, self.seed + b"".join(secret for _, secret in self.revealed))
 
     def epoch_of(self, slot: int) -> int:
@@ -174,7 +174,7 @@ class Schedule:
         return tuple(self._elected)
 
     def ended(self) -> tuple[Delegate, ...]:
-        """Return this epoch's records if the next block is in a later epoch: the remaining slots count as missed."""
+        """Return the delegates' records for this epoch, with all its remaining slots counted as missed."""
         end = (self.epoch + 1) * self.parameters.epoch_rounds * self.parameters.delegates
         return self._with_silence(end, is_over=True)
 
@@ -183,8 +183,9 @@ class Schedule:
         return self._with_silence(slot, is_over=slot // self.parameters.delegates > self.round)
 
     def _with_silence(self, end: int, *, is_over: bool) -> tuple[Delegate, ...]:
-        """Return the records with the slots up to ``end`` counted as missed and, after a round, its withheld
-        secrets.
+        """Return the delegates' records, counting the slots after the newest block and before ``end`` as missed.
+
+        With ``is_over`` the current round has ended, so secrets that were due in it count as withheld.
         """
         records = {delegate.key: delegate for delegate in self.delegates}
         for gap in range(self.slot + 1, end):
@@ -196,7 +197,7 @@ class Schedule:
         return tuple(records.values())
 
     def order(self, round_number: int) -> tuple[bytes, ...]:
-        """The delegates in the order of a round, this one or a later one."""
+        """Return the delegates' keys in their production order for a round, which is the current or a later one."""
         if round_number not in self._orders:
             keys = self.serving(round_number * self.parameters.delegates)
             seed = self.seed if round_number <= self.round else self.next_seed
@@ -204,13 +205,13 @@ class Schedule:
         return self._orders[round_number]
 
     def producer(self, slot: int) -> bytes:
-        """The delegate to whom a slot belongs, in the round of the newest block or later."""
+        """Return the key of the delegate who owns a slot. The slot must be in the newest block's round or later."""
         round_number, place = divmod(slot, self.parameters.delegates)
         order = self.order(round_number)
         return order[place % len(order)]
 
     def reveal_due(self, key: bytes, slot: int) -> bytes | None:
-        """The commitment that a delegate must open with its block in this slot, if it owes one there."""
+        """Return the commitment whose secret a delegate must reveal with a block in this slot, or None."""
         round_number = slot // self.parameters.delegates
         for made_in, owner, commitment in self.commitments:
             if (made_in, owner) == (round_number - 2, key):

@@ -23,7 +23,7 @@ __all__ = ["next_difficulty"]
 
 
 def next_difficulty(window: Sequence[tuple[int, int]], interval: int, size: int) -> int:
-    """The difficulty of the next block, at least 1.
+    """Return the difficulty of the next block, which is at least 1.
 
     ``window`` holds (time, difficulty) of the newest blocks, oldest first, at most ``size + 1`` of them and at least
     one; ``interval`` is T in the unit of the times, ``size`` is N.

@@ -72,7 +72,7 @@ _Window: TypeAlias = tuple[tuple[int, int], ...]
 
 
 def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
-    """The draw of a stake in a slot: 32 bytes."""
+    """Return a stake's lottery draw for a slot, as a hash of 32 bytes."""
     return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
 
 
@@ -82,18 +82,18 @@ def coin_age(stake: Stake, height: int, cap: int) -> int:
 
 
 def wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
-    """Whether a draw wins its slot; without coin-age none does."""
+    """Return whether a draw wins its slot. A stake without coin-age never wins."""
     return coin_age > 0 and int.from_bytes(kernel, "big") <= min(base_target * coin_age, _LARGEST)
 
 
 def base_target(state: Readable, parameters: Parameters) -> int:
-    """The greatest kernel that wins with a coin-age of 1 in the block above this state."""
+    """Return the next block's target per unit of coin-age: the greatest draw that wins with a coin-age of 1."""
     size = parameters.difficulty_window
     return (1 << 256) // _difficulty(_window(state, size), size) - 1
 
 
 def modifier(state: Readable) -> bytes:
-    """The modifier with which the block above this state draws."""
+    """Return the stake modifier, which seeds the lottery draws for the next block."""
     return _modifiers(state)[0]
 
 
@@ -103,7 +103,7 @@ def stake_of(state: Readable, stake_id: bytes) -> Stake | None:
 
 
 def stakes_of(state: Readable, key: bytes) -> tuple[tuple[bytes, Stake], ...]:
-    """(identifier, stake) of all stakes behind a key, by identifier. It reads table STAKES until all are found."""
+    """Return (identifier, stake) for each stake on a key, ordered by identifier. This scans the table STAKES."""
     row = state.get(Table.STAKED, key)
     wanted = 0 if row is None else Staked.decode(row).rows
     found: list[tuple[bytes, Stake]] = []

@@ -32,18 +32,18 @@ _WINDOW: Final = engine_key(1)
 
 
 def target_of(difficulty: int) -> int:
-    """The greatest hash that wins: 256 bits."""
+    """Return the target for a difficulty: the greatest 256-bit hash that wins a block."""
     return (1 << 256) // difficulty - 1
 
 
 def difficulty_of_next(state: Readable, parameters: Parameters) -> int:
-    """How many hashes the block above this state takes on average: 1 .. 2^64 - 1."""
+    """Return the next block's difficulty: the number of hashes that it takes on average, from 1 to 2^64 - 1."""
     difficulty = next_difficulty(_window(state), parameters.slot_ms, parameters.difficulty_window)
     return min(difficulty, U64_MAX)
 
 
 def next_target(state: Readable, parameters: Parameters) -> int:
-    """The greatest hash, as a 256-bit number, that wins the block above this state."""
+    """Return the greatest hash, as a 256-bit number, that wins the next block."""
     return target_of(difficulty_of_next(state, parameters))
 
 

@@ -29,9 +29,9 @@ class Ranked(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Ranking(PartRow):
-    """The progress of the ranking, in a single row.
+    """The single row that records how far the ranking of candidates has been built.
 
-    Changed stakes are ranked, and so are the other keys up to ``after``.
+    All keys up to ``after`` are ranked, and so is every key whose stake has changed since the ranking began.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -49,7 +49,10 @@ def _rank_key(key: bytes, amount: int) -> bytes:
 
 
 def rerank(books: Books, key: bytes, before: int) -> None:
-    """Update the ranking, if there is one, after a change of a key's stake or record. ``before``: its earlier stake."""
+    """Update the ranking, if there is one, after a key's stake has changed or evidence was reported against it.
+
+    ``before`` is the key's earlier stake.
+    """
     if books.row(Ranking, _RANKING) is not None:
         _rank(books, key, before)
         rank_next(books, 1)
@@ -79,7 +82,7 @@ def is_ranking(books: Books) -> bool:
 
 
 def candidates(books: Books) -> Iterator[bytes]:
-    """Yield the keys that have a stake and no record, by stake descending and then by key."""
+    """Yield the keys that have a stake and no evidence against them, by descending stake and then by key."""
     if (books.row(Ranking, _RANKING) or Ranking()).is_complete:
         return (key[9:41] for key, _ in books.rows(Ranked))
     stakes = sorted((-row.amount, key) for key, row in books.rows(Staked))
@@ -87,7 +90,10 @@ def candidates(books: Books) -> Iterator[bytes]:
 
 
 def check_ranking(version: Readable) -> list[str]:
-    """Report a ranking that differs from STAKED and EVIDENCE. An unfinished one is checked by its result."""
+    """Return a message if the ranking contradicts the tables STAKED and EVIDENCE.
+
+    An unfinished ranking is first completed in memory.
+    """
     books = Books(version)
     expected = set()
     if books.row(Ranking, _RANKING) is not None:

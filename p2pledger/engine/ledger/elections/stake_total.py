@@ -40,11 +40,11 @@ class StakeTotal(PartRow):
     withdrawn: bytes = b""
     """The coin-age withdrawn in the newest block: 32 bytes, big-endian, or empty for 0."""
     withdrawn_amount: int = 0
-    """The sum of the stakes that had this coin-age."""
+    """The total amount of the stakes that were withdrawn in the newest block."""
     producers: tuple[bytes, ...] = ()
     """The keys that made the last 64 blocks, oldest first."""
     producing: int = 0
-    """The stake on these keys."""
+    """The total stake on the keys in ``producers``."""
     producing_average: int = 0
 
     @property
@@ -64,12 +64,15 @@ _KEY: Final = StakeTotal.key()
 
 
 def stake_total(books: Books) -> StakeTotal | None:
-    """Return the row, or None under earlier rules and other engines."""
+    """Return the row with the total stake; None before rules version 5, and under engines other than pos."""
     return books.row(StakeTotal, _KEY)
 
 
 def advance_total(branch: core.Branch, window: int, producer: bytes | None = None) -> None:
-    """At the start of a block, note its producer if known, add up the next keys, and move the averages."""
+    """Update the total stake at the start of a block: record its producer, and move the averages.
+
+    While the total is still being built, another page of staked keys is added to it.
+    """
     books = Books(branch)
     row = stake_total(books) or StakeTotal()
     producers = row.producers[1 - _RECENT_BLOCKS :] + (() if producer is None else (producer,))
@@ -100,7 +103,7 @@ def _moved(average: int, amount: int, window: int) -> int:
 
 
 def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int = 0) -> None:
-    """Update the sum, if there is one, after a key's row in STAKED has changed by this amount."""
+    """Update the total stake, if it is kept, after the stake on a key has changed by ``change``."""
     if (row := stake_total(books)) is None:
         return
     if withdrawn_coin_age:

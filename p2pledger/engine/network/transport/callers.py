@@ -43,7 +43,7 @@ class Caller:
 
 
 class Callers:
-    """All addresses that have a connection. At most ``max_handshakes`` of their handshakes run at a time."""
+    """Counts inbound connections by remote address. At most ``max_handshakes`` handshakes run at a time."""
 
     def __init__(self, max_per_address: int, max_handshakes: int) -> None:
         self._max_per_address = max_per_address

@@ -13,7 +13,7 @@ _BACKLOG: Final = 0xFFFF
 
 
 def is_wildcard(host: str) -> bool:
-    """Whether the host stands for all addresses of a machine."""
+    """Return whether the host stands for all addresses of a machine."""
     try:
         return ip_address(host).is_unspecified
     except ValueError:

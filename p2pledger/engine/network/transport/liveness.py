@@ -20,7 +20,7 @@ __all__ = ["LOOK_EVERY_S", "SILENCE_MS", "is_gone", "keep_alive", "silent_ms"]
 LOOK_EVERY_S: Final = 5.0
 """The interval between liveness checks of a session."""
 SILENCE_MS: Final = 25_000
-"""Shortest silence after which a machine counts as gone."""
+"""The shortest silence after which a peer's machine counts as dead."""
 _LONGEST_INTERVAL_MS: Final = 120_000
 """The kernel's longest retransmission interval (TCP_RTO_MAX)."""
 _TCP_INFO: Final = struct.Struct("=8B13I")

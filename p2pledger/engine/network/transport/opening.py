@@ -33,7 +33,7 @@ LogLine = Callable[[str, str, tuple[tuple[str, str | int], ...]], None]
 """A logging function. It takes the level, event and fields of the effect ``Log``."""
 
 HANDSHAKE_TIMEOUT_S: Final = 5.0
-"""Longest time from a connection to the end of its handshake."""
+"""The time allowed from opening a connection to the end of its handshake."""
 CONNECT_TIMEOUT_S: Final = 5.0
 """The timeout for opening a TCP connection."""
 

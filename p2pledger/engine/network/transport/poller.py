@@ -16,11 +16,14 @@ from typing import Final
 import trio
 
 _MAX_READY: Final = 64
-"""Most sockets served by one poll. The kernel rotates its list, so the others come first in the next one."""
+"""The most sockets that one poll serves. The kernel rotates its list, so the others come first in the next poll."""
 
 
 class Poller:
-    """Close it after its last user. One task waits and polls; any thread may call ``wake``."""
+    """Watches many sockets through one epoll descriptor.
+
+    One task waits and polls, and any thread may call ``wake``. Close the poller after its last use.
+    """
 
     def __init__(self) -> None:
         self._epoll = select.epoll()
@@ -55,11 +58,11 @@ class Poller:
         await trio.lowlevel.wait_readable(self._epoll.fileno())
 
     def wake(self) -> None:
-        """End the present wait, or the next one unless a ``poll`` comes first."""
+        """Wake the waiting task. If none waits, the next wait returns at once, unless ``poll`` runs first."""
         os.eventfd_write(self._wake_fd, 1)
 
     async def wait_for_wake(self) -> None:
-        """Wait for ``wake`` alone, whatever the sockets hold."""
+        """Wait until ``wake`` is called, ignoring sockets that become readable."""
         await trio.lowlevel.wait_readable(self._wake_fd)
         self._reset_wake()
 

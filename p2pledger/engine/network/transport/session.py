@@ -48,9 +48,9 @@ __all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Ending", "Sessio
 CLOSE_TIMEOUT_S: Final = 1.0
 """How long an ending session may take to send what is queued, and to see that the other end got it."""
 QUEUE_LIMIT_BYTES: Final = 16 * 1_048_576
-"""Most bytes that wait in the queue of a session."""
+"""The maximum bytes that may wait in a session's send queue."""
 _WRITE_BYTES: Final = 262_144
-"""Bytes after which a write takes no more frames."""
+"""The size at which no further frames are joined into one socket write."""
 _EARLY_US: Final = 500
 """How early a frame may arrive over a modelled link. Sleeps end up to 1 ms late, so it is on time on average."""
 _HUNG_UP: Final = "the other end closed the session"
@@ -78,7 +78,7 @@ class Counters:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """Why a session ended: a stable code and a sentence. ``closed``: the other end hung up."""
+    """Why a session ended, as a stable code and a message. The code ``closed`` means that the other end hung up."""
 
     code: str
     sentence: str
@@ -96,7 +96,7 @@ class Session:
         *,
         queue_limit_bytes: int = QUEUE_LIMIT_BYTES,
     ) -> None:
-        """Use ``open_session``."""
+        """Wrap a connection whose handshake is complete. Callers use ``open_session`` instead."""
         self._stream = stream
         self._reader = reader
         self._queue: deque[bytes | memoryview] = deque()
@@ -139,7 +139,7 @@ class Session:
 
     @property
     def queued_frames(self) -> int:
-        """The frames that the socket has not taken, apart from those on a modelled link."""
+        """The number of frames not yet written to the socket, excluding those in flight on a modelled link."""
         return len(self._queue) + (self._writes[0] if self._writes else 0)
 
     def send(self, payload: bytes, *, bulk: bool = False) -> bool:
@@ -196,7 +196,7 @@ class Session:
             await self._sent.wait()
 
     async def run(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> Ending:
-        """Move frames until the session ends; says why it ended. ``deliver`` gets the payloads of each read."""
+        """Send and receive frames until the session ends, and return why. ``deliver`` gets each read's payloads."""
         return await self._run(partial(self._read, deliver))
 
     async def run_polled(self, poller: Poller, take: Callable[[list[bytes]], None]) -> Ending:
@@ -342,7 +342,7 @@ class Session:
                 await self._asleep.park()
 
     def _write_queued(self) -> bool:
-        """Start a write with frames from the queue. Return the result of ``_begin_write``."""
+        """Start a write with frames from the queue. Return False if the socket took only part of them."""
         queue = self._queue
         frames: list[bytes | memoryview] = []
         size_bytes = 0

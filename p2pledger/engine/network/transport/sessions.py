@@ -55,15 +55,15 @@ _COURTESY_S: Final = 1.0
 _FIRST_RETRY_S: Final = 0.1
 """The pause after the first failed dial. It doubles with each further failure."""
 _LAST_RETRY_S: Final = 3.0
-"""Longest pause between two calls."""
+"""The longest pause between two attempts to dial a peer."""
 _SHUNNED: Final = ("shunned", "this node is configured to block that peer")
 """The code and the message with which a shunned node is refused."""
 MAX_HANDSHAKES: Final = 64
-"""Most handshakes with callers at the same time; the others wait."""
+"""The maximum number of concurrent inbound handshakes. Further connections wait."""
 _TURN_WITHIN_S: Final = 10.0
 """The longest wait for a handshake slot. By then a calling node or client has given up."""
 MAX_SESSIONS: Final = 1_024
-"""Most open sessions."""
+"""The maximum number of open sessions."""
 _KEPT_FOR_DIALLED: Final = 64
 """The number of sessions that are reserved for outbound connections."""
 
@@ -96,7 +96,10 @@ class Sessions:
         max_sessions: int = MAX_SESSIONS,
         max_sessions_per_address: int = MAX_SESSIONS_PER_ADDRESS,
     ) -> None:
-        """With ``clock_us``, deliver ``TimedReceived`` events, with the times of a frame's first and last bytes."""
+        """Set up a node's sessions.
+
+        With ``clock_us``, frames are delivered as ``TimedReceived``, with their arrival times.
+        """
         self._local = local
         self._certificate = certificate
         self._admit = admit
@@ -129,7 +132,7 @@ class Sessions:
 
     @property
     def counters(self) -> Counters:
-        """Sums over all sessions, also those that have ended."""
+        """The traffic counters summed over all sessions, including those that have ended."""
         total = Counters()
         total.add(self._ended)
         for session in self._sessions.values():
@@ -232,7 +235,7 @@ class Sessions:
             session.end(code, sentence)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Answer and dial until ``stop``."""
+        """Accept inbound connections and dial the peers, until ``stop`` is called."""
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery

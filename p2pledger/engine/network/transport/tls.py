@@ -205,7 +205,7 @@ class TlsStream:
         return self._decipher()
 
     def has_ended(self) -> bool:
-        """Whether the other end has hung up. BrokenResourceError if a record was invalid."""
+        """Return whether the other end has hung up. Raises BrokenResourceError if a TLS record was invalid."""
         if self._fault is not None:
             raise trio.BrokenResourceError from self._fault
         return self._has_ended
